@@ -5,7 +5,11 @@ import { replySchema } from '#protocol/authorization-schema.ts';
 
 const replyShape = shapeOf(replySchema);
 
-/** Whether parsing creates a bounded number of values. */
+/**
+ * Whether the text has at most about `messageValuesMax` values. They are counted before parsing:
+ * `[{},{},...]` takes many times its length in memory, so a hijacked reader could use it to exhaust
+ * the API server's heap.
+ */
 const hasFewValues = (json: string): boolean => {
   if (json.length <= messageValuesMax) return true;
   let values = 0;
@@ -28,7 +32,10 @@ const parse = (json: string): unknown => {
   }
 };
 
-/** A result is sent once, but its replacement is used for each text that has it. */
+/**
+ * The total length of the SQL that would run `instead` of the request's texts. Many texts can refer
+ * to one result, so a small reply could otherwise expand to a huge command.
+ */
 const replacedCharacters = (
   indexes: readonly number[],
   distinct: readonly { readonly instead?: string }[],
@@ -40,11 +47,11 @@ export const fitsAuthorizations = (reply: string, textCount: number): boolean =>
   if (!Array.isArray(parts)) return false;
   const [rest, indexes, distinct] = parts;
   if (!Array.isArray(indexes) || !Array.isArray(distinct)) return false;
-  return (
+  const hasResultForEachText =
     indexes.length === textCount &&
-    indexes.every((index) => Number.isInteger(index) && index >= 0 && index < distinct.length) &&
-    typeof rest === 'object' &&
-    replyShape.faultOf(Object.assign(rest ?? {}, { authorizations: distinct })) === undefined &&
-    replacedCharacters(indexes, distinct) <= resultFrameBytesMax
-  );
+    indexes.every((index) => Number.isInteger(index) && index >= 0 && index < distinct.length);
+  if (!hasResultForEachText || typeof rest !== 'object') return false;
+  const withDistinctResults = Object.assign(rest ?? {}, { authorizations: distinct });
+  if (replyShape.faultOf(withDistinctResults) !== undefined) return false;
+  return replacedCharacters(indexes, distinct) <= resultFrameBytesMax;
 };

@@ -1,18 +1,26 @@
 // Authorization crosses the channel in forms that preserve every SQL text and name exactly.
-// MessagePack would replace a lone surrogate, and drop a leading byte order mark.
+// MessagePack would replace a lone surrogate, and drop a leading byte order mark, so a reader would
+// authorize another text than the one that the API server asked about.
 
 import { deserialize, serialize } from 'node:v8';
 import type { AuthorizeReply, AuthorizeRequest } from '#protocol/authorization.ts';
 
-/** V8's format copies a text without scanning it. Replies are not trusted, so they are JSON. */
-export const encodeRequest = (request: AuthorizeRequest) => ({
+/**
+ * Uses V8's format, which copies a long text without scanning it. That format is not meant for
+ * untrusted input, so replies are JSON. `textCount` is for the check of the reply.
+ */
+export const encodeAuthorizeRequest = (request: AuthorizeRequest) => ({
   textCount: request.texts.length,
   bytes: serialize(request),
 });
 
-export const decodeRequest: (bytes: Uint8Array) => AuthorizeRequest = deserialize;
+export const decodeAuthorizeRequest: (bytes: Uint8Array) => AuthorizeRequest = deserialize;
 
-/** Deduplicates results. A dump has one per row, each ten times the size of the row. */
+/**
+ * Returns the JSON array `[rest, indexes, distinct]`: the result for text `n` is
+ * `distinct[indexes[n]]`, and `rest` has the reply's other fields. Equal results are sent once,
+ * because a dump has one for each row, about ten times as large as the row.
+ */
 export const encodeAuthorizations = ({ authorizations, ...rest }: AuthorizeReply): string => {
   const distinct = new Map<string, number>();
   const indexes = authorizations.map((authorization) => {
@@ -20,9 +28,11 @@ export const encodeAuthorizations = ({ authorizations, ...rest }: AuthorizeReply
     if (!distinct.has(text)) distinct.set(text, distinct.size);
     return distinct.get(text);
   });
-  return `[${JSON.stringify(rest)},[${indexes.join()}],[${[...distinct.keys()].join()}]]`;
+  const distinctTexts = [...distinct.keys()];
+  return `[${JSON.stringify(rest)},[${indexes.join()}],[${distinctTexts.join()}]]`;
 };
 
+/** Reverses `encodeAuthorizations`. The text must have passed `fitsAuthorizations`. */
 export const decodeAuthorizations = (json: string): AuthorizeReply => {
   const [rest, indexes, distinct] = JSON.parse(json) as [
     Omit<AuthorizeReply, 'authorizations'>,

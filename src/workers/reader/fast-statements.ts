@@ -9,7 +9,7 @@ const textCharactersMax = 4096;
 const fastMsMax = 2;
 /**
  * Fast runs needed, per millisecond of a slow run, to count as fast again. On a busy machine every
- * statement is preempted sooner or later.
+ * statement is preempted sooner or later, so a permanent mark would end all batching.
  */
 const penaltyRunsPerMs = 4;
 

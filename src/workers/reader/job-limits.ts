@@ -2,7 +2,7 @@
 
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
-import type { Job, PooledReader } from './reader-jobs.ts';
+import { isInSnapshot, type PooledReader, type PoolJob } from './reader-jobs.ts';
 
 /**
  * The CPU time for authorizing, which typically takes 50 µs per text. The limit keeps a statement
@@ -10,10 +10,17 @@ import type { Job, PooledReader } from './reader-jobs.ts';
  * schema for each DDL statement, and an INSERT of 1,000 rows compiles to 10,000 instructions.
  */
 const authorizeMs = { base: 2000, perText: 5, perDdl: 250, perKiB: 10 };
-/** Longer SQL is not searched for DDL, and only the deadline limits its CPU time. */
+/**
+ * Longer SQL is not searched for DDL, because that would block the API server. Only the deadline
+ * limits its CPU time.
+ */
 const searchedLengthMax = 256 * 1024;
 
-/** A job that nothing waits for may run as long as a start takes, or longer to save snapshots. */
+/**
+ * How long a job may go on after it was cancelled or has moved to another reader. A kill costs the
+ * start of a new reader, so waiting about that long is cheaper. It also ends the reader's
+ * snapshots, which justifies a longer wait.
+ */
 const abandonedMs = { plain: 250, withSnapshots: 2000 };
 
 const timeLimitExceeded = refused(
@@ -38,25 +45,31 @@ export const authorizeCpuMsFor = (texts: readonly string[]): number => {
   return base + ddl.length * perDdl + texts.length * perText + (length / 1024) * perKiB;
 };
 
-/** Why the job that a stuck reader runs has had enough time, if it has. Call it in every tick. */
+/**
+ * Returns a `timeout` refusal if the job that a stuck reader runs must be killed. Call it in every
+ * tick, because it samples the reader's progress.
+ */
 export const timeoutOf = (
   reader: PooledReader,
-  job: Job,
+  job: PoolJob,
   now: number,
 ): BackendRefusal | undefined => {
   const { slowness, progress } = reader.process;
   const ranMs = now - reader.sinceMs;
+  const isAbandoned = job.place !== reader;
   // Beginning a transaction runs no SQL. If it is slow, so is the machine, and a kill cannot help.
-  if (job.place !== reader && job.kind !== 'begin') {
+  if (isAbandoned && job.kind !== 'begin') {
     const graceMs = reader.holder === undefined ? abandonedMs.plain : abandonedMs.withSnapshots;
     return ranMs > graceMs * slowness ? timeLimitExceeded : undefined;
   }
   if (job.kind === 'authorize') {
+    // A limit on wall time would refuse harmless SQL whenever the machine is overloaded.
     const { cpuMs, stalledMs } = progress.measure(reader.sinceMs, now);
     if (cpuMs > job.cpuMsMax * slowness) return slowToPrepare;
     return stalledMs > job.deadlineMs ? stalled : undefined;
   }
-  // A job must not lose all snapshots of its reader because it had to wait for another of them.
-  const spentMs = job.call.snapshot === '' ? now - job.sinceMs : ranMs;
+  // A job in a snapshot cannot move away from a slow one. If its wait counted, it could be killed
+  // as soon as it began, and end all snapshots of its reader.
+  const spentMs = isInSnapshot(job) ? ranMs : now - job.sinceMs;
   return spentMs > job.deadlineMs ? timeLimitExceeded : undefined;
 };

@@ -1,6 +1,7 @@
-// Runs a reader's jobs in order. SQLite blocks the process, so all buffered replies must be sent
-// before a job that may be slow. A large reply takes several pipe writes, and if it were stuck here
-// the pool would blame the wrong request.
+// Runs a reader's jobs in order. SQLite blocks the process, so a reply that is still buffered when
+// a slow job begins would wait for that job, and the pool would blame the request that had
+// finished. Before a job that may be slow, the runner therefore waits until all replies have left,
+// which for a large one takes several writes to the pipe.
 import type { Channel } from '#ipc/channel.ts';
 
 interface QueuedJob {
@@ -12,7 +13,8 @@ export class JobRunner {
   readonly #channel: Channel;
   readonly #runBatch: (work: () => void) => void;
   readonly #waiting: QueuedJob[] = [];
-  #sending = false;
+  /** While `draining`, no job runs until the pipe has taken the buffered replies. */
+  #state: 'ready' | 'draining' = 'ready';
 
   /** @param runBatch wraps a batch of jobs that all arrived before the first one starts */
   constructor(channel: Channel, runBatch: (work: () => void) => void) {
@@ -27,13 +29,14 @@ export class JobRunner {
 
   /** Runs the queued jobs. Call at the end of a batch of messages. */
   run(): void {
-    if (!this.#sending && this.#waiting.length > 0) this.#runBatch(this.#runJobs);
+    if (this.#state === 'ready' && this.#waiting.length > 0) this.#runBatch(this.#runJobs);
   }
 
   readonly #runJobs = (): void => {
     for (let job = this.#waiting[0]; job !== undefined; job = this.#waiting[0]) {
-      if (!job.isFast() && !this.#channel.flush()) {
-        this.#sending = true;
+      const mayRun = job.isFast() || this.#channel.flush();
+      if (!mayRun) {
+        this.#state = 'draining';
         this.#channel.whenDrained(this.#onDrained);
         return;
       }
@@ -43,7 +46,7 @@ export class JobRunner {
   };
 
   readonly #onDrained = (): void => {
-    this.#sending = false;
+    this.#state = 'ready';
     this.run();
   };
 }

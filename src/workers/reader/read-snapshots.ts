@@ -1,6 +1,6 @@
 // The snapshots that readers hold between jobs, for read-only transactions and for results that are
-// still being sent. A runaway query is stopped by killing its reader, so a reader that holds
-// snapshots stays with their user.
+// still being sent. Killing a runaway query ends all snapshots of its reader. A reader with
+// snapshots therefore serves only their user, or one user could end the transactions of another.
 
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
@@ -22,7 +22,8 @@ interface OpenSnapshot {
 export const snapshotEnded = (reason: string): BackendRefusal =>
   refused('transaction_ended', `the snapshot of this read was ended, because ${reason}`);
 
-const lost = snapshotEnded('an error in SQLite rolled it back');
+/** The reason if the pool did not end the snapshot itself. */
+const rolledBack = snapshotEnded('an error in SQLite rolled it back');
 
 export class ReadSnapshots {
   readonly #limits: SnapshotLimits;
@@ -48,7 +49,10 @@ export class ReadSnapshots {
     return this.#open.values().next().value?.sinceMs ?? Infinity;
   }
 
-  /** Records a snapshot that a reader has opened, unless a limit is exceeded. */
+  /**
+   * Records a snapshot that a reader has opened, and reserves the reader for its user. Beyond a
+   * limit it returns `queue_full` instead, and the caller must release the snapshot.
+   */
   add(id: string, reader: PooledReader, user: PoolUser, now: number): BackendRefusal | undefined {
     const limit = this.#limitReached(user.name, reader);
     if (limit !== undefined) return refused('queue_full', `${limit}; try again`);
@@ -65,18 +69,18 @@ export class ReadSnapshots {
 
   /** Why a snapshot has ended. */
   reasonOf(id: string): BackendRefusal {
-    return this.#reasons.get(id) ?? lost;
+    return this.#reasons.get(id) ?? rolledBack;
   }
 
-  /** Releases and forgets a snapshot. Every id must be closed, also one that was ended. */
+  /** Releases a snapshot. One that has ended must be closed too, or its reason is kept for ever. */
   close(id: string): void {
     this.#reasons.delete(id);
     const reader = this.readerOf(id);
     if (reader === undefined) return;
     this.#open.delete(id);
     reader.process.release(id);
-    if (![...this.#open.values()].some((other) => other.reader === reader))
-      reader.holder = undefined;
+    const holdsOthers = [...this.#open.values()].some((other) => other.reader === reader);
+    if (!holdsOthers) reader.holder = undefined;
   }
 
   /** Ends the snapshots that match. Returns whether there were any. */
@@ -89,6 +93,7 @@ export class ReadSnapshots {
     return ids.length > 0;
   }
 
+  /** Describes the limit that one more snapshot would exceed, if any. */
   #limitReached(user: string, reader: PooledReader): string | undefined {
     const { perUserMax, usersMax } = this.#limits;
     const users = [...this.#open.values()].map((snapshot) => snapshot.user);

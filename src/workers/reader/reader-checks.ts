@@ -1,4 +1,5 @@
-// What a reader may send to its parent.
+// What a reader may send to its parent. SQL could take over a reader through a bug in SQLite, so
+// the parent checks the shape of each reply, and that it fits its call.
 
 import * as Type from 'typebox';
 import { contentHashSchema, type ReaderRows, rowsSchema } from '#db/reader/reply-schemas.ts';
@@ -12,14 +13,19 @@ import type { JobCall, ReaderEvents, ReaderRead, ReaderService } from './reader-
 const declined = Type.Literal('declined');
 const rows = shapeOf(Type.Union([rowsSchema, declined]));
 
-/** A job stays in its snapshot. A new transaction and an unfinished read must have one. */
+/**
+ * Whether a reply names the right snapshot. A new transaction or an unfinished result could not be
+ * continued without one, and a job that ran in a snapshot must not lead its caller to another.
+ */
 const fitsSnapshot = (
   reply: ReaderRows | 'declined',
   call: JobCall<ReaderRead | null>,
 ): boolean => {
   if (reply === 'declined') return true;
-  if (reply.snapshot === undefined) return !reply.hasMore && !call.request?.beginsTransaction;
-  return call.snapshot === '' || call.snapshot === reply.snapshot;
+  const needsSnapshot = reply.hasMore || call.request?.beginsTransaction === true;
+  if (reply.snapshot === undefined) return !needsSnapshot;
+  const isNewSnapshot = call.snapshot === '';
+  return isNewSnapshot || call.snapshot === reply.snapshot;
 };
 
 export const readerChecks: ChildChecks<ReaderService, ReaderEvents> = {

@@ -17,7 +17,11 @@ import { resultFrameBytesMax } from '#limits.ts';
 import type { ChangesRange } from '#protocol/changes.ts';
 import type { Sql } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
-import { decodeRequest, encodeAuthorizations, type encodeRequest } from './authorization-json.ts';
+import {
+  decodeAuthorizeRequest,
+  encodeAuthorizations,
+  type encodeAuthorizeRequest,
+} from './authorization-json.ts';
 import { FastStatements } from './fast-statements.ts';
 import { JobRunner } from './job-runner.ts';
 
@@ -37,7 +41,10 @@ export interface JobCall<Request> {
   readonly user: number;
   /** The snapshot in which it runs. Empty for a new one. */
   readonly snapshot: string;
-  /** It may have ended a reader, so its reply is never batched with others. */
+  /**
+   * The job may have ended an earlier reader. Its reply is never buffered with others, so that the
+   * pool knows which job was running if that happens again.
+   */
   isSuspect: boolean;
   readonly request: Request;
 }
@@ -60,19 +67,21 @@ const fastStatements = new FastStatements();
 
 /** The user of the previous job, if its reply may stay buffered. */
 let batchUser: number | undefined;
-/** The user of the latest job outside a snapshot, and so of all snapshots. */
+/** The user who owns the open snapshots. While there are none, the user of the latest job. */
 let holder = 0;
 
 /**
- * Snapshots end if a job is killed, so the jobs of other users must run elsewhere. The pool may
- * have sent some before it learned of the first snapshot.
+ * Whether a job may run here. Killing a runaway query ends all snapshots of its reader, so one user
+ * could end another's transactions if they shared it. The pool avoids that, but it may have sent
+ * other users' jobs before it learned of the first snapshot.
  */
 const admits = ({ user, snapshot }: JobCall<unknown>): boolean => {
   if (!database().holdsSnapshots) holder = user;
   return user === holder || snapshot !== '';
 };
 
-const withState = (chunk: ReadChunk | undefined): ReaderRows | 'declined' =>
+/** There is no chunk if the snapshot has ended. Unless `intact`, the pool replaces this reader. */
+const replyWith = (chunk: ReadChunk | undefined): ReaderRows | 'declined' =>
   chunk === undefined ? 'declined' : { ...chunk, intact: database().isIntact };
 
 const service = {
@@ -86,9 +95,9 @@ const service = {
   },
 
   /** Authorizes texts that the API server has not cached. See authorization-json.ts. */
-  authorize: (call: JobCall<ReturnType<typeof encodeRequest>>) => {
+  authorize: (call: JobCall<ReturnType<typeof encodeAuthorizeRequest>>) => {
     if (!admits(call)) return 'declined';
-    const request = { ...decodeRequest(call.request.bytes) };
+    const request = { ...decodeAuthorizeRequest(call.request.bytes) };
     request.doubleQuotedStrings ??= doubleQuotedStrings;
     const reply = database()
       .find(call.snapshot || undefined)
@@ -105,10 +114,11 @@ const service = {
     const chunk = database().read(request, call.snapshot || undefined);
     batchUser = call.isSuspect ? undefined : call.user;
     fastStatements.recordRun(texts, (chunk?.microseconds ?? 0) / 1000);
-    return withState(chunk);
+    return replyWith(chunk);
   },
 
-  readMore: ({ snapshot }: JobCall<null>) => withState(database().readMore(snapshot)),
+  /** Returns the next chunk of the unfinished result in a snapshot. */
+  readMore: ({ snapshot }: JobCall<null>) => replyWith(database().readMore(snapshot)),
 
   release: (snapshot: string) => database().release(snapshot),
 
@@ -135,15 +145,16 @@ const database = (): ReaderConnections => {
   return connections;
 };
 
-/** `mayBatch` needs the texts of a read just before it runs. */
+/** Keeps the decoded command in the call, or `mayBatch` and `read` would each decode it. */
 const commandOf = (call: ReaderRead & { decoded?: Sql }): Sql => {
   call.decoded ??= decodeCommand(call.command);
   return call.decoded;
 };
 
 /**
- * Whether the replies to earlier jobs may stay buffered while this one runs. Those of another user
- * may not: if this job hangs or crashes, the pool blames the first that has no reply.
+ * Whether the replies to earlier jobs may stay buffered while this one runs, which saves a write to
+ * the pipe for each. If this job hangs or crashes, the pool blames the oldest job without a reply.
+ * So only replies to the same user stay buffered, and only during SQL that has been fast so far.
  */
 const mayBatch = ({ method, request: call }: IncomingCall<typeof jobs>): boolean => {
   if (method === 'read' && !call.isSuspect && call.user === batchUser)
@@ -152,10 +163,15 @@ const mayBatch = ({ method, request: call }: IncomingCall<typeof jobs>): boolean
   return false;
 };
 
+/**
+ * Runs jobs in one read transaction. All of them arrived before it began, so none can miss a write
+ * that was acknowledged before it was sent.
+ */
 const runBatch = (work: () => void): void => {
   try {
     database().free.withSharedSnapshot(work);
   } catch (error) {
+    // The exception ends this process, so first send the reason and the finished replies.
     const sqlError = sqlErrorFrom(error instanceof CodedError ? error.cause : error);
     if (sqlError !== undefined) parent.failed(`${sqlError.message} (${sqlError.code})`);
     channel.flush();

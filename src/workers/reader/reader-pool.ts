@@ -1,6 +1,8 @@
-// The reader processes of an API server. The pool sends them jobs as reader-scheduler.ts decides,
-// and kills one whose job exceeds a limit. Its other jobs then run again, so a read can run twice.
-// One timer checks all deadlines and cancellations.
+// The reader processes of an API server. The pool sends them jobs as reader-scheduler.ts decides.
+// SQLite cannot be interrupted, so a job that exceeds a limit is stopped by killing its reader. The
+// other jobs of that reader then run again elsewhere, which is safe because no job changes data.
+//
+// One timer checks all deadlines and cancellations, so a read needs no timer of its own.
 
 import type { ReaderRows } from '#db/reader/reply-schemas.ts';
 import type { CodedError } from '#errors.ts';
@@ -17,29 +19,30 @@ import type { BackendRefusal, JobSignal, ReaderJob } from '#protocol/backend.ts'
 import type { ChangesPage, ChangesRange } from '#protocol/changes.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import { decodeAuthorizations, encodeRequest } from './authorization-json.ts';
+import { decodeAuthorizations, encodeAuthorizeRequest } from './authorization-json.ts';
 import { authorizeCpuMsFor, timeoutOf } from './job-limits.ts';
 import { ReadSnapshots, type SnapshotLimits, snapshotEnded } from './read-snapshots.ts';
 import {
-  type Job,
+  isInSnapshot,
   JobQueues,
   type PooledReader,
-  queueFull,
+  type PoolJob,
   runningJobOf,
-  waitingMax,
+  tooManyReads,
+  waitingJobsMax,
 } from './reader-jobs.ts';
 import type { ReaderRead } from './reader-main.ts';
 import { missingProgram, startReaderProcess } from './reader-process.ts';
 import {
   isSlow,
+  poolTickMs,
   ReaderScheduler,
   recordLostReader,
   recordRun,
-  tickMs,
 } from './reader-scheduler.ts';
 import { findOverdrawnReader, type TemporaryFiles } from './temporary-charges.ts';
 
-const tickIntervals = { busyMs: tickMs, idleMs: 1000 };
+const tickIntervals = { busyMs: poolTickMs, idleMs: 1000 };
 const slowReportIntervalMs = 250;
 const startRetryMs = 5000;
 
@@ -64,13 +67,23 @@ export interface Requester extends Omit<ReaderJob, 'deadlineMs'> {
   readonly signal?: JobSignal;
 }
 
+/** The starts that have failed since the last one that succeeded. */
+interface FailedStarts {
+  readonly count: number;
+  /** The reason, the time and the reader of the latest failure. */
+  readonly reason: string;
+  readonly atMs: number;
+  readonly last: PooledReader;
+}
+
 export interface ReaderPoolOptions {
+  /** The node's data directory. */
   readonly directory: string;
   /** `compat.doubleQuotedStrings`; off unless given. */
   readonly doubleQuotedStrings?: boolean;
-  /** `db.readers`. */
+  /** `db.readers`: once this many readers are busy, a user who has one gets no second for reads. */
   readonly readersMax: number;
-  /** All readers together, as the memory budget allows. */
+  /** The most reader processes, busy or not, that the memory budget allows. */
   readonly processesMax?: number;
   /** The cores that this process may use. */
   readonly cores: number;
@@ -88,22 +101,29 @@ export interface ReaderPoolOptions {
   readonly log: Logger;
 }
 
+/**
+ * The methods that submit a job resolve with its reply, or with a refusal such as `timeout`,
+ * `queue_full`, `killed`, `statement_too_expensive` or `transaction_ended`. Their `deadlineMs` is a
+ * duration from the call.
+ */
 export class ReaderPool {
   readonly #options: ReaderPoolOptions;
   readonly #scheduler: ReaderScheduler;
   readonly #snapshots: ReadSnapshots;
   readonly #queues = new JobQueues();
-  /** setImmediate lets pending replies be read first, which matters after a machine pause. */
+  /**
+   * After a pause of this process, timers fire before pipes are read. Without `setImmediate`, the
+   * tick would time out jobs whose replies have already arrived.
+   */
   readonly #timer = new AdaptiveTimer(() => {
     setImmediate(this.#tick);
     return this.#queues.size > 0 || this.#readers.some(({ jobs }) => jobs.length > 0);
   }, tickIntervals);
-  /** Defined while slow reads wait for a reset of the WAL. */
-  #held: Job[] | undefined;
-  /** Jobs whose reader has exited, and which wait for the reason, by its process id. */
-  readonly #orphans = new Map<number, Job>();
-  /** Since the last start that succeeded. */
-  #failedStarts: { count: number; reason: string; atMs: number; last: PooledReader } | undefined;
+  /** The jobs that wait for a reset of the WAL. Undefined unless `hold(true)` is in effect. */
+  #delayed: PoolJob[] | undefined;
+  /** Jobs that ended their reader, by its process id. They fail once the cause is known. */
+  readonly #orphans = new Map<number, PoolJob>();
+  #failedStarts: FailedStarts | undefined;
   #slowReportMs = Number.NEGATIVE_INFINITY;
   #isClosed = false;
   /** How many readers were killed because of their job. */
@@ -119,6 +139,7 @@ export class ReaderPool {
     );
   }
 
+  /** Prepares SQL texts without running them. The reply has one result for each, in order. */
   async authorize(
     requester: Requester,
     request: AuthorizeRequest,
@@ -126,7 +147,7 @@ export class ReaderPool {
   ): Promise<AuthorizeReply | BackendRefusal> {
     const texts = [...(request.prefix ?? []), ...request.texts];
     const cpuMs = Math.min(authorizeCpuMsFor(texts), deadlineMs);
-    const encoded = encodeRequest(request);
+    const encoded = encodeAuthorizeRequest(request);
     const reply = await this.#submit<string>('authorize', requester, encoded, deadlineMs, cpuMs);
     return typeof reply === 'string' ? decodeAuthorizations(reply) : reply;
   }
@@ -147,6 +168,7 @@ export class ReaderPool {
     return this.#submit<ReaderRows>('readMore', requester, null, deadlineMs);
   }
 
+  /** Releases a snapshot that `read` has returned. Call it even if the snapshot has ended. */
   closeSnapshot(snapshot: string): void {
     this.#snapshots.close(snapshot);
     this.#dispatch();
@@ -179,7 +201,10 @@ export class ReaderPool {
     for (const reader of this.#scheduler.displacedByBulkJob()) this.#remove(reader);
   }
 
-  /** The age of the oldest snapshot or running job of a slow user, if there is one. */
+  /**
+   * The age of the oldest snapshot, or of the oldest running job of a slow user if that is greater.
+   * Undefined if there is neither. These are the reads that can prevent a reset of the WAL.
+   */
   oldestSlowMs(): number | undefined {
     const now = this.#options.now();
     const slow = this.#readers.filter(({ jobs: [job] }) => job && isSlow(job.user, now));
@@ -187,11 +212,15 @@ export class ReaderPool {
     return sinceMs === Infinity ? undefined : now - sinceMs;
   }
 
-  /** Delays new transactions and the reads of slow users, without charging their deadlines. */
+  /**
+   * Starts or stops delaying new transactions and the reads of slow users. SQLite resets the WAL
+   * only while no read uses it, so long reads that overlap would let it grow without limit. The
+   * delay does not count against their deadlines.
+   */
   hold(isHolding: boolean): void {
-    const released = this.#held ?? [];
-    this.#held = isHolding ? [] : undefined;
-    for (const job of released.filter(({ place }) => place === 'held')) {
+    const released = this.#delayed ?? [];
+    this.#delayed = isHolding ? [] : undefined;
+    for (const job of released.filter(({ place }) => place === 'delayed')) {
       job.sinceMs = this.#options.now();
       this.#enqueue(job);
     }
@@ -211,6 +240,7 @@ export class ReaderPool {
 
   /** Fails the job of a reader that the node kills to stay within its memory budget. */
   endForBudget(pid: number): void {
+    // The reader's exit may have been noticed before the node's message arrived.
     this.#orphans.get(pid)?.resolve(overBudget);
     this.#endReader(pid, overBudget);
   }
@@ -233,6 +263,7 @@ export class ReaderPool {
     this.#timer.stop();
   }
 
+  /** A copy, so that a loop may remove readers. */
   get #readers(): PooledReader[] {
     return [...this.#scheduler.readers];
   }
@@ -242,17 +273,17 @@ export class ReaderPool {
   }
 
   #submit<Reply>(
-    kind: Job['kind'],
+    kind: PoolJob['kind'],
     { user: name, rights = `only ${name}`, requestId, snapshot = '', signal }: Requester,
     request: unknown,
     deadlineMs: number,
     cpuMsMax = 0,
   ): Promise<Reply | BackendRefusal> {
-    if (this.#isClosed) return Promise.resolve(queueFull);
+    if (this.#isClosed) return Promise.resolve(tooManyReads);
     const { promise, resolve } = Promise.withResolvers<unknown>();
     const user = this.#scheduler.userNamed(name);
     const now = this.#options.now();
-    const job: Job = {
+    const job: PoolJob = {
       kind,
       call: { user: user.id, snapshot, isSuspect: false, request },
       user,
@@ -265,66 +296,87 @@ export class ReaderPool {
       sinceMs: now,
       place: 'waiting',
     };
-    if (snapshot === '' && this.#queues.byUser.has(user)) this.#enqueue(job);
-    else if (!this.#place(job, now)) this.#enqueue(job);
+    // A job must not overtake those of its user that wait. One in a snapshot does not compete with
+    // them, because its reader is already chosen.
+    const mustQueue = !isInSnapshot(job) && this.#queues.byUser.has(user);
+    if (mustQueue || !this.#place(job, now)) this.#enqueue(job);
     return promise as Promise<Reply | BackendRefusal>;
   }
 
-  /** A job in a snapshot can run only on its reader, so it gets here when that has ended. */
-  #enqueue(job: Job): void {
-    if (job.call.snapshot === '') this.#queues.add(job);
-    else this.#queues.finish(job, this.#snapshots.reasonOf(job.call.snapshot));
+  /**
+   * Makes a job wait for a reader. A job in a snapshot fails instead: it needs another reader only
+   * if its snapshot has ended, and no other reader has that version of the data.
+   */
+  #enqueue(job: PoolJob): void {
+    if (isInSnapshot(job)) this.#queues.finish(job, this.#snapshots.reasonOf(job.call.snapshot));
+    else this.#queues.add(job);
     this.#timer.hurry();
   }
 
-  /** Gives users their turns. Only a tick looks further once all readers that may are working. */
-  readonly #dispatch = (isTick = false): void => {
+  /**
+   * Sends waiting jobs to readers, with users taking turns.
+   *
+   * @param extent This runs after every batch of replies, so by default it stops once reads occupy
+   *   all the readers that they may. Each tick visits `all-users`, to find the jobs to which that
+   *   limit does not apply, such as authorizations.
+   */
+  #dispatch(extent: 'until-limit' | 'all-users' = 'until-limit'): void {
     if (this.#queues.size === 0 || this.#isClosed) return;
     const now = this.#options.now();
     for (const [user, queue] of this.#queues.byUser) {
-      const { size } = queue;
+      const sizeBefore = queue.size;
       for (const job of queue) {
         if (this.#place(job, now)) continue;
-        if (!isTick && queue.size === size && this.#scheduler.isAtLimit(job)) return;
+        const hadTurn = queue.size !== sizeBefore;
+        if (extent === 'until-limit' && !hadTurn && this.#scheduler.isAtLimit(job)) return;
         break;
       }
-      if (queue.size < size) this.#queues.endTurn(user);
+      if (queue.size < sizeBefore) this.#queues.endTurn(user);
     }
-  };
-
-  /** Returns false if the job has to wait for a reader, which may then have been started. */
-  #place(job: Job, now: number): boolean {
-    if (this.#cancelIfAborted(job)) return true;
-    const { snapshot } = job.call;
-    if (snapshot === '' && this.#holdIfSlow(job, now)) return true;
-    const reader =
-      snapshot === '' ? this.#scheduler.readerFor(job, now) : this.#snapshots.readerOf(snapshot);
-    if (reader !== undefined) {
-      this.#send(reader, job, now);
-      return true;
-    }
-    const vacancy = snapshot === '' ? this.#scheduler.vacancyFor(job, now) : undefined;
-    if (vacancy === undefined) return false;
-    if (vacancy !== 'free') this.#remove(vacancy);
-    this.#start(job);
-    return false;
   }
 
-  #cancelIfAborted(job: Job): boolean {
+  /** Sends, delays or cancels a job. Returns false if there is no reader for it now. */
+  #place(job: PoolJob, now: number): boolean {
+    if (this.#cancelIfAborted(job)) return true;
+    if (isInSnapshot(job)) {
+      const reader = this.#snapshots.readerOf(job.call.snapshot);
+      if (reader !== undefined) this.#send(reader, job, now);
+      return reader !== undefined;
+    }
+    if (this.#maybeDelay(job, now)) return true;
+    const reader = this.#scheduler.readerFor(job, now);
+    if (reader === undefined) {
+      this.#maybeStartReaderFor(job, now);
+      return false;
+    }
+    this.#send(reader, job, now);
+    return true;
+  }
+
+  #maybeStartReaderFor(job: PoolJob, now: number): void {
+    const vacancy = this.#scheduler.vacancyFor(job, now);
+    if (vacancy === undefined) return;
+    if (vacancy !== 'free') this.#remove(vacancy);
+    this.#start(job);
+  }
+
+  #cancelIfAborted(job: PoolJob): boolean {
     if (job.signal?.aborted !== true) return false;
     this.#queues.finish(job, cancelled);
     return true;
   }
 
-  #holdIfSlow(job: Job, now: number): boolean {
-    if (this.#held === undefined || this.#held.length >= waitingMax) return false;
-    if (job.kind !== 'begin' && !(job.kind === 'read' && isSlow(job.user, now))) return false;
-    this.#queues.move(job, 'held');
-    this.#held.push(job);
+  /** Sets a job aside if it could prevent the reset of the WAL; see `hold`. */
+  #maybeDelay(job: PoolJob, now: number): boolean {
+    if (this.#delayed === undefined || this.#delayed.length >= waitingJobsMax) return false;
+    const mayLastLong = job.kind === 'begin' || (job.kind === 'read' && isSlow(job.user, now));
+    if (!mayLastLong) return false;
+    this.#queues.move(job, 'delayed');
+    this.#delayed.push(job);
     return true;
   }
 
-  #send(reader: PooledReader, job: Job, now: number): void {
+  #send(reader: PooledReader, job: PoolJob, now: number): void {
     const method = job.kind === 'begin' ? 'read' : job.kind;
     reader.process.channel.call(method, job.call, reader.onReply, reader.onReply);
     this.#queues.move(job, reader);
@@ -332,6 +384,10 @@ export class ReaderPool {
     this.#timer.hurry();
   }
 
+  /**
+   * A reader replies in order, and exits instead of replying with an error. One that does anything
+   * else may be hijacked, and is killed.
+   */
   #receive(reader: PooledReader, reply: unknown, call: unknown): void {
     const job = reader.jobs[0];
     if (job === undefined || job.call !== call) {
@@ -341,15 +397,20 @@ export class ReaderPool {
     const now = this.#options.now();
     this.#scheduler.recordReply(reader, now);
     if (reply === 'declined') {
+      // A job that has moved or finished meanwhile must not be queued a second time.
       if (job.place === reader) this.#enqueue(job);
-    } else if (job.kind === 'authorize' || job.kind === 'changes') this.#queues.finish(job, reply);
-    else this.#receiveRows(reader, job, reply as ReaderRows, now);
+    } else if (job.kind === 'authorize' || job.kind === 'changes') {
+      this.#queues.finish(job, reply);
+    } else {
+      this.#receiveRows(reader, job, reply as ReaderRows, now);
+    }
   }
 
-  #receiveRows(reader: PooledReader, job: Job, rows: ReaderRows, now: number): void {
+  #receiveRows(reader: PooledReader, job: PoolJob, rows: ReaderRows, now: number): void {
     recordRun(job.user, rows.microseconds / 1000, now);
     let refusal: BackendRefusal | undefined;
-    if (rows.snapshot !== undefined && job.call.snapshot === '') {
+    if (rows.snapshot !== undefined && !isInSnapshot(job)) {
+      // The read has opened a snapshot. If the caller never gets its id, it would stay open.
       const isUnwanted = job.place === 'done' || this.#cancelIfAborted(job);
       refusal = isUnwanted ? cancelled : this.#snapshots.add(rows.snapshot, reader, job.user, now);
       if (refusal !== undefined) reader.process.release(rows.snapshot);
@@ -370,29 +431,42 @@ export class ReaderPool {
       else if (this.#scheduler.isUnused(reader, now)) this.#remove(reader);
     }
     this.#checkWaiting(now);
-    this.#dispatch(true);
-    if (now - this.#slowReportMs > slowReportIntervalMs && this.oldestSlowMs() !== undefined) {
-      this.#slowReportMs = now;
-      this.#options.onSlowReads?.();
-    }
-    // A node that is not ready gets no reads, which would start a reader.
-    const failed = this.#failedStarts;
-    if (failed && now - failed.atMs > startRetryMs && this.#scheduler.starting.size === 0)
-      this.#start(failed.last);
+    this.#dispatch('all-users');
+    this.#maybeReportSlowReads(now);
+    this.#maybeRetryStart(now);
   };
 
-  /** Moves the jobs after a slow one away, and enforces the limits of that one. */
+  #maybeReportSlowReads(now: number): void {
+    const isDue = now - this.#slowReportMs > slowReportIntervalMs;
+    if (!isDue || this.oldestSlowMs() === undefined) return;
+    this.#slowReportMs = now;
+    this.#options.onSlowReads?.();
+  }
+
+  /**
+   * Normally only a job starts a reader. But a node whose readers cannot start is not ready, and so
+   * gets no requests. Without this retry it would stay that way after the cause was fixed.
+   */
+  #maybeRetryStart(now: number): void {
+    const failed = this.#failedStarts;
+    if (failed === undefined || this.#scheduler.starting.size > 0) return;
+    if (now - failed.atMs > startRetryMs) this.#start(failed.last);
+  }
+
+  /** Queues the jobs that wait for a slow one again, and enforces the limits of the slow one. */
   #checkStuck(reader: PooledReader, now: number): void {
     const running = runningJobOf(reader);
     for (const job of reader.jobs) {
       if (this.#cancelIfAborted(job) || job === running) continue;
-      if (job.place === reader && job.call.snapshot === '') this.#enqueue(job);
+      if (job.place === reader && !isInSnapshot(job)) this.#enqueue(job);
     }
     if (running === undefined) return;
-    // It was to move, but has begun here first.
+    // An earlier tick queued this job again, but this reader has reached it before another became
+    // free. Left in the queue, it would run twice, and be killed here as abandoned.
     if (running.place === 'waiting') this.#queues.move(running, reader);
-    // It may only have waited for the job that was slow.
-    if (now - reader.sinceMs < 2 * tickMs) return;
+    // A reader is stuck by the time since its oldest job was sent. A job that has only just begun
+    // spent that time waiting, and its user must not be blamed for it.
+    if (now - reader.sinceMs < 2 * poolTickMs) return;
     reader.user = running.user;
     recordRun(running.user, now - reader.sinceMs, now);
     const { residentBytes, residentBytesMax = readerResidentBytesMax } = this.#options;
@@ -401,13 +475,17 @@ export class ReaderPool {
     if (refusal !== undefined) this.#kill(reader, refusal);
   }
 
-  /** A start counts against the deadline of a job only if its user has since ended a reader. */
+  /** Fails the waiting jobs that were cancelled or are past their deadlines. */
   #checkWaiting(now: number): void {
     for (const [user, queue] of this.#queues.byUser) {
       let awaitsStart: boolean | undefined;
       for (const job of queue) {
         awaitsStart ??= this.#scheduler.awaitsStart(job, now);
-        if (awaitsStart && job.sinceMs > user.lostReaderMs) job.sinceMs = now;
+        // A start can take longer than a short deadline, so the first read after an idle period
+        // would always fail. The deadline therefore begins after the start, unless the user has
+        // ended a reader meanwhile: a queue of runaway queries would then never expire.
+        const hasLostReaderSince = user.lostReaderMs >= job.sinceMs;
+        if (awaitsStart && !hasLostReaderSince) job.sinceMs = now;
         if (!this.#cancelIfAborted(job) && now - job.sinceMs > job.deadlineMs)
           this.#queues.finish(job, waitedTooLong);
       }
@@ -420,8 +498,13 @@ export class ReaderPool {
     if (reader !== undefined) this.#kill(reader, refusal, snapshotEnded(refusal.message));
   }
 
-  /** Fails the running job, and removes its reader. */
-  #kill(reader: PooledReader, refusal: BackendRefusal, ofSnapshots?: BackendRefusal): void {
+  /**
+   * Removes a reader because of the job that it runs.
+   *
+   * @param refusal the reply to that job
+   * @param snapshotRefusal the reply to later jobs in the reader's snapshots
+   */
+  #kill(reader: PooledReader, refusal: BackendRefusal, snapshotRefusal?: BackendRefusal): void {
     const job = runningJobOf(reader);
     const isAbandoned = job !== undefined && job.place !== reader;
     const reason = isAbandoned ? 'its read was cancelled, or ran elsewhere' : refusal.message;
@@ -429,24 +512,26 @@ export class ReaderPool {
     this.#options.log.warn({ pid, requestId: job?.requestId, reason }, 'killing a reader');
     if (refusal.code === 'timeout' || refusal === overMemoryLimit) this.killed += 1;
     if (job !== undefined) recordLostReader(job.user, this.#options.now());
-    // Another user may have left the memory behind, so the job gets a second try.
+    // In a shared reader, another user's job may have allocated the memory. This job therefore runs
+    // once more, as a suspect, and fails only if it ends that reader too.
     const isForMemory = refusal === overMemoryLimit || refusal === overBudget;
-    const isInDoubt = isForMemory && reader.hasServedSeveralUsers && !reader.holder;
+    const isShared = reader.hasServedSeveralUsers && reader.holder === undefined;
+    const isInDoubt = isForMemory && isShared;
     if (isInDoubt && job?.call.isSuspect === false) job.call.isSuspect = true;
     else if (job?.place === reader) this.#queues.finish(job, refusal);
-    this.#remove(reader, ofSnapshots);
+    this.#remove(reader, snapshotRefusal);
     this.#dispatch();
   }
 
   /** Ends a reader and its snapshots, and queues its jobs again. */
-  #remove(reader: PooledReader, ofSnapshots = readerLost): void {
+  #remove(reader: PooledReader, snapshotRefusal = readerLost): void {
     this.#scheduler.delete(reader);
-    this.#snapshots.end((snapshot) => snapshot.reader === reader, ofSnapshots);
+    this.#snapshots.end((snapshot) => snapshot.reader === reader, snapshotRefusal);
     reader.process.kill();
     for (const job of reader.jobs.splice(0)) if (job.place === reader) this.#enqueue(job);
   }
 
-  #start({ rights, user }: Job | PooledReader): void {
+  #start({ rights, user }: PoolJob | PooledReader): void {
     const process = startReaderProcess(this.#options, {
       onReady: () => {
         const now = this.#options.now();
@@ -455,14 +540,16 @@ export class ReaderPool {
         this.#scheduler.recordReady(reader, now);
         this.#dispatch();
       },
-      onReplies: this.#dispatch,
+      onReplies: () => this.#dispatch(),
       onFailed: (reason) => {
         this.#onFailedStart(reader, reason);
         this.#queues.failAll(refused('storage_failed', `the database cannot be opened: ${reason}`));
       },
       onExit: (reason, crash) => {
-        if (reader.readySinceMs !== undefined) void this.#onExit(reader, reason, crash);
-        else {
+        const wasReady = reader.readySinceMs !== undefined;
+        if (wasReady) {
+          void this.#onExit(reader, reason, crash);
+        } else {
           this.#onFailedStart(reader, reason || 'they exit at once');
           if (this.startFailure !== undefined) this.#queues.failAll(cannotStart);
         }
@@ -492,19 +579,20 @@ export class ReaderPool {
     this.#remove(last);
   }
 
-  /** Fails the job that was running, because it might crash the next reader too. */
+  /** Fails the job that crashed a reader, which would otherwise crash one reader after another. */
   async #onExit(reader: PooledReader, reason: string, crash: Promise<CodedError | undefined>) {
     const { pid } = reader.process;
     this.#options.log.warn({ pid, reason }, 'a reader exited unexpectedly');
     const job = runningJobOf(reader);
     if (job !== undefined) recordLostReader(job.user, this.#options.now());
-    // Unsent replies, or what another user left behind, leave a doubt: the job then runs again.
-    const wasAlone = reader.jobs.length === 1 && !reader.hasServedSeveralUsers;
-    const isCertain = wasAlone || job?.call.isSuspect || job?.call.snapshot !== '';
-    for (const { user, call } of reader.jobs) call.isSuspect ||= user === job?.user;
-    if (job?.place === reader && isCertain) {
+    if (job?.place === reader && failsWithReader(job, reader)) {
       this.#queues.move(job, 'done');
       this.#orphans.set(pid, job);
+    }
+    // Any job of this user may be the cause. The replies to suspects are sent one at a time, so the
+    // next crash shows which.
+    for (const { user, call } of reader.jobs) {
+      if (user === job?.user) call.isSuspect = true;
     }
     this.#remove(reader);
     const exited = `the reader process for this request exited${reason && `: ${reason}`}`;
@@ -513,3 +601,14 @@ export class ReaderPool {
     this.#orphans.delete(pid);
   }
 }
+
+/**
+ * Whether the oldest unanswered job of a crashed reader fails, instead of running again. It may be
+ * innocent: it may have finished with its reply still buffered, or another user's job may have
+ * damaged the process earlier. A suspect has had its second try, and a job in a snapshot cannot
+ * have one.
+ */
+const failsWithReader = (job: PoolJob, reader: PooledReader): boolean => {
+  const isOnlyCandidate = reader.jobs.length === 1 && !reader.hasServedSeveralUsers;
+  return isOnlyCandidate || job.call.isSuspect || isInSnapshot(job);
+};

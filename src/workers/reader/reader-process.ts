@@ -17,10 +17,13 @@ import type { ReaderEvents, ReaderService, ReaderStart } from './reader-main.ts'
 
 const program = fileURLToPath(new URL('./reader-main.ts', import.meta.url));
 
-/** The CPU time of a start on an ordinary machine is below this. */
+/** A start on an ordinary machine takes less CPU time than this. It is the unit of `slowness`. */
 const startCpuMs = 400;
 
-/** No core dumps. File size is in 512-byte blocks. */
+/**
+ * Limits that the kernel enforces, because a query can grow between two checks of the pool. A core
+ * dump would copy the user's data to disk. `ulimit -f` counts blocks of 512 bytes.
+ */
 const ulimitCommands = (tempBytesMax: number): string =>
   `ulimit -c 0; ${limitAddressSpace}; ulimit -f ${Math.ceil(tempBytesMax / 512)}`;
 
@@ -36,8 +39,10 @@ export interface ReaderProcessEvents {
   /** The reader failed to open the database. */
   readonly onFailed: (reason: string) => void;
   /**
-   * It exited unexpectedly. `reason` is its SQLite error or invalid message, or empty. See
-   * `crashOf`.
+   * The reader exited without a call of `kill`.
+   *
+   * @param reason its last SQLite error, or what was wrong with a message that it sent; else empty
+   * @param crash resolves to the error for the running statement if native code crashed
    */
   readonly onExit: (reason: string, crash: Promise<CodedError | undefined>) => void;
 }
@@ -48,14 +53,17 @@ export interface ReaderProcess {
   readonly channel: Channel;
   readonly calls: Remote<ReaderService>;
   readonly progress: Progress;
-  /** How many times slower than on an ordinary machine it started, in CPU time. At least 1. */
+  /**
+   * The factor, at least 1, by which its start took more CPU time than `startCpuMs`. Built-in time
+   * limits are multiplied by it, or a slow machine would kill every statement.
+   */
   slowness: number;
   /** Ends a snapshot, after the jobs that were sent so far. */
   release(snapshot: string): void;
   kill(): void;
 }
 
-/** Starts a reader and has it open the database. */
+/** Starts a reader and has it open the database. `events` reports whether that succeeds. */
 export const startReaderProcess = (
   options: ReaderStart & { readonly tempBytesMax?: number },
   events: ReaderProcessEvents,
@@ -72,6 +80,8 @@ export const startReaderProcess = (
   });
   let hasExited = false;
   let reason = '';
+  // One failure can show in several ways, such as a closed pipe and a rejected `open`. Only the
+  // first is reported.
   const terminate = (report: () => void): void => {
     if (hasExited) return;
     hasExited = true;

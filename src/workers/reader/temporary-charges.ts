@@ -1,4 +1,5 @@
-// Charges the temporary files of readers to their users.
+// Charges the temporary files of readers to their users. The kernel limits only the size of each
+// file, so a user could otherwise fill the disk with many of them.
 
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
@@ -12,7 +13,7 @@ export interface TemporaryFiles {
 
 /** All files of a user together may be this many times `db.readTempBytes`. */
 const filesPerUser = 4;
-/** Less than this is not what fills a disk. */
+/** A user with less is spared even if the disk is short, because a kill would free too little. */
 const negligibleBytes = 1024 * 1024;
 
 const diskShort = refused(
@@ -24,7 +25,12 @@ const userLimitExceeded = refused(
   `the statement was killed, because the temporary files of its user exceed ${filesPerUser} times db.readTempBytes; run fewer large queries at once`,
 );
 
-/** The largest reader of the user with the most temporary files, if it must be killed. */
+/**
+ * The largest reader of the user with the most temporary files, if it must be killed.
+ *
+ * @param userOf returns undefined for the readers of other API servers, which are ignored
+ * @param fileBytesMax `db.readTempBytes`
+ */
 export const findOverdrawnReader = (
   { readers, isDiskShort }: TemporaryFiles,
   userOf: (pid: number) => string | undefined,
@@ -32,11 +38,12 @@ export const findOverdrawnReader = (
 ): { readonly pid: number; readonly refusal: BackendRefusal } | undefined => {
   const byUser = Map.groupBy(readers, ({ pid }) => userOf(pid));
   byUser.delete(undefined);
-  const [top = []] = [...byUser.values()].sort((left, right) => sumOf(right) - sumOf(left));
-  const [largest] = top.toSorted((left, right) => right.bytes - left.bytes);
-  if (largest === undefined || sumOf(top) < negligibleBytes) return undefined;
+  const [ofTopUser = []] = [...byUser.values()].sort((left, right) => sumOf(right) - sumOf(left));
+  const userBytes = sumOf(ofTopUser);
+  const [largest] = ofTopUser.toSorted((left, right) => right.bytes - left.bytes);
+  if (largest === undefined || userBytes < negligibleBytes) return undefined;
   if (isDiskShort) return { pid: largest.pid, refusal: diskShort };
-  const isOverdrawn = sumOf(top) > filesPerUser * fileBytesMax;
+  const isOverdrawn = userBytes > filesPerUser * fileBytesMax;
   return isOverdrawn ? { pid: largest.pid, refusal: userLimitExceeded } : undefined;
 };
 

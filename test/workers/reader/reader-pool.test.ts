@@ -16,7 +16,7 @@ import { createLogger } from '#telemetry/logger.ts';
 import { execute } from '#test/db/support.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
-import { waitingMax } from '#workers/reader/reader-jobs.ts';
+import { waitingJobsMax } from '#workers/reader/reader-jobs.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
 
 const endless =
@@ -478,13 +478,13 @@ test('users who keep all working readers busy do not starve one with other right
 test('one user who overfills the queue does not displace others', async (t) => {
   const pool = openPool(t, 1);
   // No reader is running yet, so all of these are queued.
-  const greedy = Array.from({ length: waitingMax + 1 }, () => query(pool, 'eve', 'SELECT 1'));
+  const greedy = Array.from({ length: waitingJobsMax + 1 }, () => query(pool, 'eve', 'SELECT 1'));
   assert.equal(rowsOf((await greedy.at(-1)) ?? { code: '' }), 'queue_full');
   const other = query(pool, 'bob', 'SELECT 1');
   assert.equal(rowsOf((await greedy.at(-2)) ?? { code: '' }), 'queue_full');
   assert.equal(rowsOf(await other), selectOneResult);
   const replies = (await Promise.all(greedy)).map(rowsOf);
-  assert.equal(replies.filter((reply) => reply === selectOneResult).length, waitingMax - 1);
+  assert.equal(replies.filter((reply) => reply === selectOneResult).length, waitingJobsMax - 1);
 });
 
 test('a closed pool refuses waiting and new reads', async (t) => {

@@ -1,5 +1,6 @@
 // Sends committed entries to the writer in order, with backpressure, and reports their outcomes.
-// Recent entries come from Raft's cache, older ones from the log on disk.
+// Recent entries come from Raft's cache, older ones from the log on disk. A *frame* is the
+// consecutive entries of one call to the writer.
 
 import { EventEmitter } from 'node:events';
 import type { AppliedBatch, BlockedEntry, CommittedEntry } from '#db/writer/writer.ts';
@@ -81,7 +82,11 @@ export interface StuckEntries {
   readonly suspects: readonly LogIndex[];
 }
 
-/** A writer applies the whole frame, or stops just before one of its entries. */
+/**
+ * Whether a reply is possible for this frame: a writer applies all of it, or stops just before one
+ * of its entries. A hijacked writer could otherwise have the node skip entries or discard them from
+ * the log.
+ */
 const isResultOf = (frame: readonly Entry[], batch: AppliedBatch): boolean => {
   const { appliedIndex, blocked, marks, outcomes, mismatches } = batch;
   const last = frame.at(-1);
@@ -111,7 +116,10 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
   #writer: ApplyingWriter | undefined;
   /** The last entry that was sent to the writer. */
   #sentIndex = logIndex(0);
-  /** The last entry that any writer was sent, or found in a database that was new to this node. */
+  /**
+   * The highest index that the database can have: the last entry that any writer was sent, or that
+   * came with the database at startup or in a snapshot.
+   */
   #highestIndex = 0;
   #commitIndex: LogIndex;
   /** Frames in flight, oldest first. */
@@ -119,13 +127,14 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
   #bytesInFlight = 0;
   /** Committed entries that the writer holds in its open transaction. */
   #executed: readonly Entry[] | undefined;
-  #loading = false;
-  /** Distinguishes late replies of a previous writer. */
+  #isReadingLog = false;
+  /** Incremented to ignore the replies to all calls so far, such as those of a previous writer. */
   #writerNumber = 0;
   /** The number of entries sent to the current writer. */
   #sentToWriter = 0;
   /** No entry after this one is sent. */
   #pausedAfter: LogIndex | undefined;
+  /** The latest request of `pauseAtBarrier`. */
   #pause: { readonly barrier: Buffer; readonly onPaused: OnPaused } | undefined;
   /** When an entry was last applied, or the backlog began. */
   #progressMs: number;
@@ -189,17 +198,19 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
 
   /** `stalledMs` less the time that the entries now being applied are expected to take. */
   get overdueMs(): number {
-    return Math.max(0, this.stalledMs - slownessFactor * (this.leaderCpuMs ?? this.#installMs));
+    const expectedMs = this.leaderCpuMs ?? this.#installMs;
+    return Math.max(0, this.stalledMs - slownessFactor * expectedMs);
   }
 
   /** The time allowed for a load or for maintenance, which grows with the size of the file. */
   get #installMs(): number {
     let bytes = 0;
     for (const { kind, data } of this.#frames[0] ?? []) {
-      const command = kind === 'command' ? decodeProposal(data).command : undefined;
-      const step = command && isLoadStep(command) ? decodeLoadStep(command) : undefined;
+      if (kind !== 'command') continue;
+      const { command } = decodeProposal(data);
+      const step = isLoadStep(command) ? decodeLoadStep(command) : undefined;
       if (step?.kind === 'database') bytes += step.bytes;
-      if (command && isMaintenance(command)) bytes += this.#databaseBytes;
+      if (isMaintenance(command)) bytes += this.#databaseBytes;
     }
     return bytes / installBytesPerMs;
   }
@@ -224,6 +235,7 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
 
   /** Entries up to `index` are committed. */
   committed(index: LogIndex): void {
+    // The time in which there was nothing to apply must not count as a stall.
     if (this.lagEntries === 0) this.#progressMs = this.#nowMs();
     if (index > this.#commitIndex) this.#commitIndex = index;
     this.#pump();
@@ -244,7 +256,10 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
     return this.#sentIndex >= lastIndex;
   }
 
-  /** Pauses after the barrier entry with this data. Replaces an earlier request. */
+  /**
+   * Pauses after the barrier entry with this data, so that all nodes can hash their databases at
+   * the same index. Replaces an earlier request.
+   */
   pauseAtBarrier(barrier: Buffer, onPaused: OnPaused): void {
     this.#pause = { barrier, onPaused };
   }
@@ -266,7 +281,8 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
     this.schemaIndex = database.schemaIndex;
     this.appliedIndex = logIndex(database.appliedIndex);
     this.#sentIndex = this.appliedIndex;
-    // The database is believed only about entries that this process has not seen.
+    // A hijacked writer may have stored a false cluster time, which this node would spread as the
+    // leader. So the stored time is used only if this process has not seen the entry itself.
     if (this.#sentIndex > this.#highestIndex) {
       this.#highestIndex = this.#sentIndex;
       this.clusterClock.continueFrom(database.clusterTimeMs);
@@ -298,6 +314,7 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
     }
   }
 
+  /** Sends the entries, or only those up to the barrier at which to pause. */
   #sendFrame(writer: ApplyingWriter, candidates: readonly Entry[]): void {
     const pausePosition = candidates.findIndex(
       ({ kind, data }) => kind === 'barrier' && this.#pause?.barrier.equals(data),
@@ -316,7 +333,7 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
     const done = (batch: AppliedBatch): void => {
       if (writerNumber !== this.#writerNumber) return;
       if (this.#frames[0] !== entries || !isResultOf(entries, batch)) {
-        // Its later replies may have been delivered already.
+        // Later replies may have arrived together with this one, and the kill does not stop them.
         this.#writerNumber += 1;
         writer.reject('a position that does not match the entries that it was sent');
         return;
@@ -340,12 +357,13 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
     onResult(writer.calls.apply(frame), done);
   }
 
+  /** Sets cluster time from the last command, so that it continues if this node becomes leader. */
   #followTime(entries: readonly Entry[]): void {
     const last = entries.findLast(({ kind }) => kind === 'command');
     try {
       if (last) this.clusterClock.continueFrom(decodeProposal(last.data).clusterTimeMs);
     } catch {
-      // The writer reports an entry that cannot be read.
+      // The writer gets the same entry and reports the error. Throwing here would end the node.
     }
   }
 
@@ -357,7 +375,8 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
     this.#progressMs = this.#nowMs();
     this.blocked = batch.blocked;
     if (batch.blocked !== undefined) {
-      // The writer ignores the frames that are still in flight.
+      // The writer ignores the frames that are still in flight, so their replies would fail the
+      // check of `isResultOf`.
       this.#writerNumber += 1;
       this.detach();
     }
@@ -387,7 +406,8 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
 
   /** Ignores the in-flight limits, to avoid reading the same entries from disk twice. */
   #sendLoaded(writer: ApplyingWriter, entries: readonly Entry[]): void {
-    for (let offset = 0; offset < entries.length && this.#pausedAfter === undefined; ) {
+    let offset = 0;
+    while (offset < entries.length && this.#pausedAfter === undefined) {
       const count = this.#sendsSingly ? 1 : entries.length - offset;
       this.#sendFrame(writer, entries.slice(offset, offset + count));
       offset += count;
@@ -396,6 +416,7 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
 
   #reportPause(index: LogIndex): void {
     this.#pause?.onPaused(index, () => {
+      // A new writer may have ended this pause already, and a later one must not be ended by it.
       if (this.#pausedAfter !== index) return;
       this.#pausedAfter = undefined;
       this.#pump();
@@ -403,14 +424,16 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
   }
 
   #loadFrom(from: LogIndex): void {
-    if (this.#loading) return;
-    this.#loading = true;
+    if (this.#isReadingLog) return;
+    this.#isReadingLog = true;
     const writerNumber = this.#writerNumber;
     const loading = this.#options.raftLog.read(from, frameEntriesBytesMax).then((entries) => {
-      this.#loading = false;
+      this.#isReadingLog = false;
       const next = indexAfter(this.#sentIndex);
-      // During the read, the writer may have been replaced or the core may have loaded the entries.
-      if (writerNumber === this.#writerNumber && next === from && this.#writer !== undefined) {
+      // During the read, the writer may have been replaced, or these entries may have been sent
+      // from Raft's cache. Sending them now would skip or repeat entries.
+      const isStillNext = writerNumber === this.#writerNumber && next === from;
+      if (isStillNext && this.#writer !== undefined) {
         const committedEntries = entries.filter(
           (entry) => entry.index >= next && entry.index <= this.#commitIndex,
         );
@@ -423,7 +446,7 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
       this.#pump();
     });
     loading.catch((error: unknown) => {
-      this.#loading = false;
+      this.#isReadingLog = false;
       this.emit('error', error instanceof Error ? error : new Error(String(error)));
     });
   }

@@ -11,7 +11,7 @@ export class ClusterClock {
   readonly #monotonicMs: () => number;
   #offsetMs = 0;
 
-  /** @param clusterTimeMs that of the last applied entry */
+  /** @param clusterTimeMs the cluster time of the last applied entry */
   constructor(monotonicMs: () => number, clusterTimeMs: number) {
     this.#monotonicMs = monotonicMs;
     this.continueFrom(clusterTimeMs);
@@ -23,12 +23,15 @@ export class ClusterClock {
   }
 
   /**
-   * Call after applying a command of another leader. The reading may move back: this node may have
-   * counted time that the other did not, which has not passed since that command. After an
-   * impossible time, it starts again from 0.
+   * Sets the clock to the time in a command from the log. The reading may move back, if this node
+   * has counted time that the command's leader did not. Keeping the higher reading would make that
+   * command's idempotency key expire early.
+   *
+   * An impossible time sets the clock to 0, so that one forged entry cannot break all later ones.
    */
   continueFrom(clusterTimeMs: number): void {
     const isPossible = clusterTimeMs >= 0 && clusterTimeMs < clusterTimeMsMax;
-    this.#offsetMs = (isPossible ? Math.floor(clusterTimeMs) : 0) - Math.floor(this.#monotonicMs());
+    const startMs = isPossible ? Math.floor(clusterTimeMs) : 0;
+    this.#offsetMs = startMs - Math.floor(this.#monotonicMs());
   }
 }

@@ -47,7 +47,8 @@ export class ClusterRecords {
     const [first] = entries;
     if (first === undefined) return false;
     const previous = this.latest;
-    // Drop truncated records. The committed one is never truncated.
+    // New entries replace the log from their first index on, so the records there are gone. Raft
+    // never replaces the committed one.
     while (this.latest.index >= first.index && this.#records.length > 1) this.#records.pop();
     for (const entry of entries) if (entry.kind === 'configuration') this.#add(entry);
     return this.latest !== previous;

@@ -20,7 +20,10 @@ import { dataFormat } from '#version.ts';
 import type { OpenWriter } from '#workers/writer/writer-main.ts';
 import { termAt } from './raft-start.ts';
 
-/** A snapshot needs the configuration at its index. One that is older than these is made again. */
+/**
+ * How many earlier configurations are kept, because a snapshot is sent with the one at its index. A
+ * snapshot that is older than all of them has to be made again.
+ */
 const historyMax = 64;
 
 /** What the writer reports. In format 3 only the position is used. */
@@ -74,13 +77,14 @@ export const startingConfiguration = (
     return { index: appliedIndex, term: appliedTerm, data: encodeReported(database) };
   }
   if (stored.length === 0 && log.compactedIndex === 0) return beforeFirstEntry;
-  const reached =
-    stored.findLast(
-      ({ index, term }) => index <= log.compactedIndex || termAt(log, index) === term,
-    ) ??
-    // A single voter survives the loss of the log's tail, see `requireLogCoversDatabase`.
-    stored.findLast(({ index }) => index <= appliedIndex);
-  if (reached !== undefined) return reached;
+  const inLog = stored.findLast(
+    ({ index, term }) => index <= log.compactedIndex || termAt(log, index) === term,
+  );
+  if (inLog !== undefined) return inLog;
+  // A single voter may start although its log has lost its tail (see `requireLogCoversDatabase`).
+  // The database then shows how far the log had come.
+  const inDatabase = stored.findLast(({ index }) => index <= appliedIndex);
+  if (inDatabase !== undefined) return inDatabase;
   throw new CodedError(
     'log_damaged',
     'raft/configuration.json is missing, or the log has lost its entry: this node does not know its members and users',
@@ -114,6 +118,8 @@ export class ConfigurationStore {
     this.#commitIndex = this.#current.index;
     this.#isDirty = !this.#isSwitched && this.#hasSwitchRecord;
     this.appended(log.configurationEntries);
+    // The stored commit index may lag. An applied entry is committed too, but that says something
+    // about this log only if it has the same entry.
     const isAppliedInLog = termAt(log, appliedIndex) === appliedTerm;
     const committedIndex = Math.max(log.hardState.commitIndex, isAppliedInLog ? appliedIndex : 0);
     this.committedTo(Math.max(this.#commitIndex, committedIndex));
@@ -159,15 +165,18 @@ export class ConfigurationStore {
    * @throws file system errors
    */
   committedTo(index: number): void {
-    // The log's record of a snapshot is not durable yet.
+    // After `restart`, the current configuration is that of a snapshot, which the log has not
+    // durably recorded yet. If it replaced the file now, a crash would leave the old log without
+    // one.
     if (index < this.#current.index) return;
     this.#commitIndex = Math.max(this.#commitIndex, index);
-    for (let [next] = this.#uncommitted; next !== undefined && next.index <= index; ) {
+    let next = this.#uncommitted[0];
+    while (next !== undefined && next.index <= index) {
       this.#earlier = [...this.#earlier, this.#current].slice(-historyMax);
       this.#current = configurationAfter(this.#current, next);
       this.#isDirty ||= this.#isSwitched || this.#hasSwitchRecord;
       this.#uncommitted.shift();
-      [next] = this.#uncommitted;
+      next = this.#uncommitted[0];
     }
     if (this.#isDirty) this.#write([this.#current]);
   }
@@ -178,7 +187,8 @@ export class ConfigurationStore {
    * @throws file system errors
    */
   flush(): boolean {
-    return !this.#isSwitched || !this.#isDirty || this.#write([this.#current]);
+    const needsWrite = this.#isSwitched && this.#isDirty;
+    return !needsWrite || this.#write([this.#current]);
   }
 
   /**
@@ -189,6 +199,8 @@ export class ConfigurationStore {
    * @throws file system errors
    */
   prepareSnapshot(incoming: CommittedConfiguration): boolean {
+    // The previous snapshot is not durable in the log yet. This write would drop the configuration
+    // from before it, which a start after a crash still needs.
     if (this.#current.index > this.#commitIndex) return false;
     const isNewer = incoming.index > this.#current.index;
     return this.#write(isNewer ? [this.#current, incoming] : [this.#current]);
@@ -202,7 +214,10 @@ export class ConfigurationStore {
     this.#isDirty = !this.#isSwitched && this.#hasSwitchRecord;
   }
 
-  /** The data of a configuration entry for the writer, which in format 3 gets only the settings. */
+  /**
+   * The data of a configuration entry for the writer. In format 3 that is only the settings, so
+   * that SQL which takes over the writer finds no users or password hashes.
+   */
   dataForWriter(data: Uint8Array): Uint8Array {
     if (!this.#isSwitched) return data;
     const { settings } = recordIn(data);
@@ -210,10 +225,12 @@ export class ConfigurationStore {
     return encodeConfiguration({ ...emptyMembership, context });
   }
 
+  /** Whether the committed configuration says that the cluster uses format 3. */
   get #hasSwitchRecord(): boolean {
     return recordIn(this.#current.data).dataFormat === dataFormat;
   }
 
+  /** Returns false if the disk is full. The first write that succeeds switches the format. */
   #write(configurations: readonly CommittedConfiguration[]): boolean {
     if (!this.#storage.write(configurations)) return false;
     this.#isSwitched = true;

@@ -30,7 +30,7 @@ export const raftTickMs = 25;
 
 /** Small enough for a slow link to deliver an append promptly. */
 const appendBytesMax = 1024 * 1024;
-/** Limits per follower. */
+/** Limits on the appends that one follower has not acknowledged yet. */
 const inFlightMessagesMax = 256;
 const inFlightBytesMax = 8 * 1024 * 1024;
 /** Recent entries kept in memory for followers and for apply. Older ones are read from disk. */
@@ -44,6 +44,7 @@ const recentBytesMax = 512 * 1024;
 export interface LogEvents {
   /** The appends up to this sequence number are on disk. */
   durable: [sequence: number];
+  /** One sync of the log took this long. */
   synced: [microseconds: number];
   /** The log ran out of disk space (true), or has space again (false). */
   diskFull: [full: boolean];
@@ -62,6 +63,7 @@ export interface Consensus {
   readonly database: OpenWriter;
 }
 
+/** What the first entry of a new cluster says about it. */
 export type InitialRecord = Pick<ClusterRecord, 'members' | 'origin'>;
 
 export interface ConsensusOptions {
@@ -76,7 +78,11 @@ export interface ConsensusOptions {
   readonly effects: NodeEffects;
 }
 
-/** @throws CodedError `log_damaged`, `storage_failed` when the log cannot be used */
+/**
+ * Resolves when the core's initial state is durable. The caller must close the log.
+ *
+ * @throws CodedError `log_damaged`, `storage_failed` when the log cannot be used
+ */
 export const openConsensus = async (options: ConsensusOptions): Promise<Consensus> => {
   const { config, identity, logEvents, effects } = options;
   const { data } = config.node;
@@ -106,6 +112,7 @@ const openCore = async (options: ConsensusOptions, log: DurableLog): Promise<Con
   const { membership, context } = configurationCodec.decode(current.data);
   requireLogCoversDatabase(log.recovered, { ...database, membership }, file.stored);
   const plan = planRaftStart(log.recovered, { ...database, membership }, current.index);
+  // A node that has an entry or a term already belongs to a cluster, and must not create another.
   const isLogEmpty = plan.start.lastIndex === 0 && plan.start.hardState.term === 0;
   const initial = isLogEmpty ? options.bootstrap : undefined;
   const start =
@@ -143,11 +150,17 @@ const openCore = async (options: ConsensusOptions, log: DurableLog): Promise<Con
   return { log, raft, records, configurations, database };
 };
 
-/** Whether other members could have moved on, if this directory is a restored copy. */
+/**
+ * Whether there may be other members. If this directory was restored from a copy, they may have
+ * used terms that it does not know, and which it must not use again; see `termFloorAt`.
+ */
 const mayBeBehind = ({ membership, configurationEntries }: RaftStart): boolean =>
   membersOf(membership).length > 1 || configurationEntries.length > 0;
 
-/** Other initial members may run 1.0, so the switch waits until they have connected. */
+/**
+ * A cluster of one starts in the current data format. With several members, the leader switches to
+ * it later, once they have all connected.
+ */
 const firstRecord = (initial: InitialRecord): ClusterRecord => ({
   ...noClusterRecord,
   ...initial,

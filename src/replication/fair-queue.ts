@@ -16,6 +16,9 @@ import {
   type WriteRequest,
 } from '#protocol/write-request.ts';
 
+/** The user of the node's own requests. It is never in debt, and no user gives way to it. */
+const nodeUser = '';
+
 const freeMs = 20;
 const debtFactor = 3;
 /** Less than a request may wait in the queue, so that a long migration does not lock a user out. */
@@ -38,7 +41,7 @@ const blockLength = { firstMs: 10_000, maxMs: 600_000 };
 const blocksPerUserMax = 64;
 
 /** A request that has not been proposed yet. */
-export interface QueuedWrite {
+export interface PendingWrite {
   readonly request: WriteRequest;
   readonly respond: Respond;
   readonly queuedMs: number;
@@ -50,44 +53,58 @@ export interface QueuedWrite {
   extensionMs?: number;
 }
 
+/** Whether the request begins a held transaction. */
+export const beginsHold = (write: PendingWrite): boolean => write.onLost !== undefined;
+
 /** Records that a request has waited `ms` for one running write; see `FairQueue.expire`. */
-export const extendDeadline = (write: QueuedWrite, ms: number): void => {
+export const extendDeadline = (write: PendingWrite, ms: number): void => {
   write.extensionMs = Math.max(write.extensionMs ?? 0, ms);
 };
 
+/** SQL that was killed, and is refused until `untilMs`. */
 interface Block {
   readonly untilMs: number;
+  /** How often it was killed. */
   readonly count: number;
   readonly reason: string;
 }
 
 interface UserQueue {
-  writes: QueuedWrite[];
+  writes: PendingWrite[];
   bytes: number;
+  /** When its last request was queued. */
   lastWriteMs: number;
   /** When its last turn at the writer began or ended. */
   lastTurnMs: number;
+  /** Until then the user is in debt, and gives way to others. */
   pausedUntilMs: number;
-  /** The part of the pause that follows killed SQL. */
+  /** Until then the debt is for killed SQL, so the user gives way to occasional writers too. */
   killedUntilMs: number;
   /** By fingerprint of the SQL, oldest first. */
   readonly blocks: Map<string, Block>;
 }
 
-/** Whether two requests can share a batch. */
-const canShare = (first: QueuedWrite, next: QueuedWrite): boolean =>
-  first.onLost === undefined && next.onLost === undefined;
+/**
+ * Whether two requests can share a batch. A held transaction needs the writer to itself.
+ */
+const canShare = (first: PendingWrite, next: PendingWrite): boolean =>
+  !beginsHold(first) && !beginsHold(next);
 
 /** Whether a user who is in debt has to leave the writer to another. */
 const givesWay = (user: UserQueue, other: UserQueue, nowMs: number): boolean => {
-  if (user.killedUntilMs > nowMs && nowMs - other.lastWriteMs < activeMs) return true;
-  const goesFirst = other.pausedUntilMs < user.pausedUntilMs && other.killedUntilMs <= nowMs;
-  return goesFirst && (other.writes.length > 0 || nowMs - other.lastTurnMs < followUpMs);
+  const wasKilled = user.killedUntilMs > nowMs;
+  if (wasKilled && nowMs - other.lastWriteMs < activeMs) return true;
+  // If the other's SQL was killed, it gives way by the rule above, and both would wait.
+  const otherGoesFirst = other.pausedUntilMs < user.pausedUntilMs && other.killedUntilMs <= nowMs;
+  // A client that sends one write at a time has none queued just after a response. If that counted
+  // as idle, it would wait for a slow write before each of its own.
+  const otherIsBusy = other.writes.length > 0 || nowMs - other.lastTurnMs < followUpMs;
+  return otherGoesFirst && otherIsBusy;
 };
 
 /** Requests that wait for the writer. All times use the same monotonic clock. */
 export class FairQueue {
-  /** Bounded by the users of the auth file. */
+  /** Users are never removed. Only authenticated ones get here, which bounds their number. */
   readonly #users = new Map<string, UserQueue>();
   /** Users with waiting requests, in round-robin order. */
   readonly #rotation = new Set<UserQueue>();
@@ -107,7 +124,7 @@ export class FairQueue {
   }
 
   /** Adds a request at the end of its user's queue; false if that is full. */
-  push(write: QueuedWrite): boolean {
+  push(write: PendingWrite): boolean {
     const user = this.#user(write.request.user);
     const isFull =
       user.writes.length >= userRequestsMax ||
@@ -121,7 +138,7 @@ export class FairQueue {
   }
 
   /** Returns requests to the heads of their queues. Their users keep the turns they had. */
-  putBack(writes: readonly QueuedWrite[]): void {
+  putBack(writes: readonly PendingWrite[]): void {
     if (writes.length === 0) return;
     const others = [...this.#rotation];
     this.#rotation.clear();
@@ -135,10 +152,11 @@ export class FairQueue {
   }
 
   /** Takes the next batch: requests, or a single one that begins a transaction. May be empty. */
-  takeBatch(nowMs: number): QueuedWrite[] {
-    const batch: QueuedWrite[] = [];
+  takeBatch(nowMs: number): PendingWrite[] {
+    const batch: PendingWrite[] = [];
     let bytes = 0;
-    // A user that is added again is visited again, after the others.
+    // A Set's iterator also visits what is added meanwhile. `#updateTotals` adds a user with more
+    // requests at the end again, so this loop goes round until the batch is full.
     for (const user of this.#rotation) {
       const write = user.writes[0];
       if (write === undefined || this.#isPaused(user, nowMs)) continue;
@@ -146,7 +164,8 @@ export class FairQueue {
       user.writes.shift();
       this.#rotation.delete(user);
       this.#updateTotals(user, write, -1);
-      // Otherwise a slow write could join this batch, and delay it.
+      // This user's queue may be empty now. If it no longer counted as busy, a user in debt could
+      // add a slow write to this batch, and delay its response.
       user.lastTurnMs = nowMs;
       if (!this.#served.includes(user)) this.#served.push(user);
       batch.push(write);
@@ -156,14 +175,14 @@ export class FairQueue {
     return batch;
   }
 
-  /** The requests of the last batch are about to get their responses. */
+  /** Call when the last batch is about to get its responses. `followUpMs` counts from then. */
   endTurn(nowMs: number): void {
     for (const user of this.#served) user.lastTurnMs = nowMs;
     this.#served.length = 0;
   }
 
   /** Removes and returns the requests that match. */
-  remove(matches: (write: QueuedWrite) => boolean): QueuedWrite[] {
+  remove(matches: (write: PendingWrite) => boolean): PendingWrite[] {
     return [...this.#rotation].flatMap((user) => {
       const removed = user.writes.filter(matches);
       if (removed.length > 0) user.writes = user.writes.filter((write) => !matches(write));
@@ -178,7 +197,7 @@ export class FairQueue {
    *
    * @param runningMs how long the current write has been running
    */
-  expire(nowMs: number, runningMs: number): QueuedWrite[] {
+  expire(nowMs: number, runningMs: number): PendingWrite[] {
     return this.remove((write) => {
       const waitedMs = nowMs - write.queuedMs;
       extendDeadline(write, Math.min(waitedMs, runningMs));
@@ -188,11 +207,13 @@ export class FairQueue {
 
   /** Records that one request of a user has occupied the writer for `wallMs`. */
   charge(name: string, wallMs: number, nowMs: number): void {
-    if (wallMs <= freeMs || name === '') return;
+    if (wallMs <= freeMs || name === nodeUser) return;
     const user = this.#user(name);
-    // Debts do not add up: a user who has run in spite of one has kept no other waiting.
+    // Debts do not add up. A user in debt runs only if no other needs the writer, so a sum would
+    // punish work that delayed no other user.
     const pauseMs = Math.min(debtFactor * (wallMs - freeMs), pauseMsMax);
     user.pausedUntilMs = Math.max(user.pausedUntilMs, nowMs + pauseMs);
+    // If the user has requests waiting, it moves to the end of the rotation.
     if (this.#rotation.delete(user)) this.#rotation.add(user);
   }
 
@@ -215,15 +236,17 @@ export class FairQueue {
     if (blocks.size > blocksPerUserMax) blocks.delete(oldest);
   }
 
-  /** The refusal for SQL that is blocked now. */
+  /** Returns a `statement_too_expensive` refusal if the request's SQL is blocked now. */
   blocked(request: WriteRequest, nowMs: number): WriteRefusal | undefined {
     const { blocks } = this.#user(request.user);
     if (blocks.size === 0) return undefined;
     let hasActiveBlock = false;
     for (const [key, { untilMs }] of blocks) {
       hasActiveBlock ||= untilMs > nowMs;
+      // An expired block is kept for a while, so that the next kill still doubles its length.
       if (nowMs > untilMs + blockLength.maxMs) blocks.delete(key);
     }
+    // The key is a hash of the whole command, so it is computed only if it can match.
     const block = hasActiveBlock ? blocks.get(this.#keyOf(request)) : undefined;
     if (block === undefined || block.untilMs <= nowMs) return undefined;
     const seconds = Math.ceil((block.untilMs - nowMs) / 1000);
@@ -241,14 +264,19 @@ export class FairQueue {
   #isPaused(user: UserQueue, nowMs: number): boolean {
     if (user.pausedUntilMs <= nowMs) return false;
     for (const [name, other] of this.#users) {
-      if (other !== user && name !== '' && givesWay(user, other, nowMs)) return true;
+      if (other !== user && name !== nodeUser && givesWay(user, other, nowMs)) return true;
     }
-    // The debts for kills would otherwise add up while only one user is writing.
-    if (user.killedUntilMs > nowMs) [user.pausedUntilMs, user.killedUntilMs] = [0, 0];
+    // No other user needs the writer, so a debt for kills is forgiven. `chargeForKill` adds to what
+    // remains, so it would otherwise grow with kills that delayed no other user.
+    if (user.killedUntilMs > nowMs) {
+      user.pausedUntilMs = 0;
+      user.killedUntilMs = 0;
+    }
     return false;
   }
 
-  #updateTotals(user: UserQueue, { request }: QueuedWrite, sign: 1 | -1): void {
+  /** Counts a request in (1) or out (-1), and keeps the user in the rotation while it has any. */
+  #updateTotals(user: UserQueue, { request }: PendingWrite, sign: 1 | -1): void {
     this.#size += sign;
     this.#bytes += sign * request.command.length;
     user.bytes += sign * request.command.length;

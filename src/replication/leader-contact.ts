@@ -15,12 +15,15 @@ export interface LeaderContactOptions {
   readonly electionMs: number;
 }
 
-/** The staleness fields of NodeView. */
+/** The staleness fields of NodeView. An age is `Number.MAX_SAFE_INTEGER` until it is known. */
 export interface Ages {
-  /** When the ages were measured. */
+  /** When the ages were measured, in monotonic time. */
   readonly atMs: number;
+  /** The time since the last message of a leader. */
   readonly leaderContactMs: number;
+  /** Everything that was committed this long ago has been applied here. */
   readonly dataAgeMs: number;
+  /** The index that a new leader must apply before it serves weak reads; otherwise 0. */
   readonly inheritedIndex: number;
 }
 
@@ -34,23 +37,30 @@ const never = Number.NEGATIVE_INFINITY;
 
 export class LeaderContact {
   readonly #options: LeaderContactOptions;
+  /** When the clock was last read. A long gap means that the process was paused. */
   #checkedMs: number | undefined;
   #ignoreUntilMs = never;
   #contactMs = never;
   #newest: CommitMark = { index: 0, atMs: never };
-  /** Not replaced until reached, so that a node that always lags a little still makes progress. */
+  /**
+   * The mark that the database is working towards. Under steady writes a follower never reaches
+   * `#newest`, so by that alone its data would seem to get older and older.
+   */
   #awaited: CommitMark = this.#newest;
+  /** The time of the newest mark that the database has reached. */
   #reachedMs = never;
   /** The term of the leader that this node caught up with after its start. */
   #catchUpTerm = 0;
   /** The term of the last entry that the database holds. */
   #appliedTerm = 0;
+  /** When this node last became the leader, and where its log ended then. */
   #leadership: CommitMark & { readonly term: number } = { term: 0, index: 0, atMs: never };
 
   constructor(options: LeaderContactOptions) {
     this.#options = options;
     const { raft, driver, feed } = options;
-    // Raft's own commit index in a heartbeat is capped per follower.
+    // Raft caps the commit index in a heartbeat at what the follower has. A follower that is far
+    // behind would take that for the cluster's, and its data for fresh.
     driver.addAnnotator((message) =>
       message.kind === 'heartbeat' ? { ...message, leaderCommitIndex: raft.commitIndex } : message,
     );
@@ -68,16 +78,19 @@ export class LeaderContact {
       if (message.from !== leader || message.term !== term) continue;
       if (this.#reachedMs === never) this.#catchUpTerm = term;
       if (message.kind === 'append') {
-        // A busy leader repeats an old commit index until its next tick.
-        this.#recordContact(
-          message.commitIndex > this.#newest.index ? message.commitIndex : undefined,
-        );
+        // A busy leader repeats an old commit index until its next tick. Taking that as current
+        // would make the data seem fresher than it is.
+        const hasAdvanced = message.commitIndex > this.#newest.index;
+        this.#recordContact(hasAdvanced ? message.commitIndex : undefined);
       }
       if (message.kind === 'heartbeat') this.#recordContact(message.leaderCommitIndex);
     }
   }
 
-  /** The current ages. Must be called several times per election timeout. */
+  /**
+   * The current ages. Call it several times per election timeout, because a longer gap is taken for
+   * a pause of the process.
+   */
   ages(appliedIndex: number): Ages {
     const { raft } = this.#options;
     const { role, term } = raft.softState;
@@ -93,12 +106,12 @@ export class LeaderContact {
       this.#reachedMs = this.#newest.atMs;
       this.#awaited = this.#newest;
     }
-    const isNew = role === 'leader' && nowMs - this.#leadership.atMs < leadershipTransferMs;
+    const isNewLeader = role === 'leader' && nowMs - this.#leadership.atMs < leadershipTransferMs;
     return {
       atMs: nowMs,
       leaderContactMs: Math.min(nowMs - this.#contactMs, Number.MAX_SAFE_INTEGER),
       dataAgeMs: Math.min(nowMs - this.#reachedMs, Number.MAX_SAFE_INTEGER),
-      inheritedIndex: isNew ? this.#leadership.index : 0,
+      inheritedIndex: isNewLeader ? this.#leadership.index : 0,
     };
   }
 
@@ -112,10 +125,12 @@ export class LeaderContact {
   /** Records leader contact, and the commit index if there is one. Returns the time. */
   #recordContact(index: number | undefined): number {
     const atMs = this.#now();
-    if (atMs < this.#ignoreUntilMs && this.#contactMs !== never) return atMs;
+    const mayPredatePause = atMs < this.#ignoreUntilMs && this.#contactMs !== never;
+    if (mayPredatePause) return atMs;
     this.#contactMs = atMs;
     if (index === undefined) return atMs;
-    // Heartbeats overtake appends, and a new leader may report a lower index than the old one.
+    // Heartbeats overtake appends, and a new leader may report a lower index than the old one. What
+    // was committed stays so, and a lower mark would be reached too early.
     this.#newest = { index: Math.max(index, this.#newest.index), atMs };
     return atMs;
   }
@@ -125,13 +140,17 @@ export class LeaderContact {
    * this node may wrongly believe that it leads. CheckQuorum settles that within two timeouts.
    */
   #now(): number {
-    const { raft, electionMs } = this.#options;
+    const { electionMs } = this.#options;
     const nowMs = this.#options.nowMs();
     const hasPaused = nowMs - (this.#checkedMs ?? nowMs) > electionMs;
     this.#checkedMs = nowMs;
-    if (hasPaused && !(raft.softState.role === 'leader' && raft.membership.voters.length === 1)) {
-      this.#ignoreUntilMs = nowMs + 2 * electionMs;
-    }
+    if (hasPaused && !this.#leadsAlone) this.#ignoreUntilMs = nowMs + 2 * electionMs;
     return nowMs;
+  }
+
+  /** No other node can have been elected in place of the only voter, however long it paused. */
+  get #leadsAlone(): boolean {
+    const { raft } = this.#options;
+    return raft.softState.role === 'leader' && raft.membership.voters.length === 1;
   }
 }

@@ -9,23 +9,23 @@ import type { AlarmName, Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 
 export interface LeaderTaskOptions {
-  /** Whether the task is this node's now. By default it always is. */
+  /** Whether this node should run the task now, typically because it leads. By default, always. */
   readonly mayRun?: () => boolean;
   /** A run that is due waits for this. It is asked with each tick, so it must be cheap. */
   readonly isReady?: () => boolean;
-  /** Returns the delay before the next run. If `signal` aborts, it should end soon. */
+  /** Returns the milliseconds until the next run. If `signal` aborts, it should end soon. */
   readonly run: (signal: AbortSignal) => Promise<number> | number;
-  /** From when the task becomes this node's to its first run. */
+  /** The delay of the first run, from each time that `mayRun` becomes true. */
   readonly firstDelayMs?: number;
   /** A run that takes longer fails. */
   readonly timeoutMs?: number;
   /** The delays after runs that threw; a second by default. */
   readonly retry?: Backoff;
-  /** Precedes the reason of a failure. */
+  /** The start of the message for a failed run. A colon and the reason follow. */
   readonly failure: string;
   /** A failure raises the first of these, or is logged if there is none. `run` clears them. */
   readonly alarms?: readonly AlarmName[];
-  /** Called when the task ceases to be this node's, or is stopped. */
+  /** Called when `mayRun` becomes false, or the task is stopped. */
   readonly onYield?: () => void;
 }
 
@@ -35,7 +35,7 @@ interface TaskContext {
   readonly log: Pick<Logger, 'warn'>;
 }
 
-/** A busy follower's clock beats with every append. */
+/** A busy follower's clock beats with every append, which is too often to check every task. */
 const tickMsMin = 50;
 
 export class LeaderTasks implements Disposable {
@@ -87,7 +87,10 @@ export class LeaderTask {
     this.#context = context;
   }
 
-  /** Brings the next run forward. A current run does not count, as it may have missed the cause. */
+  /**
+   * Makes the next run due by the monotonic time `ms`. A run in progress does not count, because it
+   * may have begun before the change that the caller wants handled.
+   */
   runBy(ms: number): void {
     this.#dueMs = Math.min(this.#dueMs, ms);
   }
@@ -134,6 +137,7 @@ export class LeaderTask {
     this.#cancellation.abort();
     this.consecutiveFailures = 0;
     onYield?.();
+    // Only a run clears the alarms, so on a node that no longer runs the task they would stay.
     if (state === 'elsewhere') for (const name of alarms) this.#context.alarms.clear(name);
   }
 
@@ -142,6 +146,7 @@ export class LeaderTask {
     const { signal } = this.#cancellation;
     this.isRunning = true;
     this.startMs = nowMs;
+    // From here on `runBy` can only lower this, so a request during the run is not overwritten.
     this.#dueMs = Infinity;
     try {
       const delayMs = await this.#options.run(signal);

@@ -13,7 +13,10 @@ import type { RaftDriver } from './raft-driver.ts';
 /** Approximate size of an entry's framing and padding on disk. */
 const entryOverheadBytes = 64;
 
-/** Entries that are still needed are retained up to this multiple of `trailingBytes`. */
+/**
+ * Entries that are still needed are retained up to this multiple of `trailingBytes`. Without a
+ * limit, a slow follower or a failing archive would fill the disk.
+ */
 const neededBytesFactor = 4;
 
 /**
@@ -22,7 +25,7 @@ const neededBytesFactor = 4;
  */
 const databaseShare = 1 / 4;
 
-/** The minimum window: a few hundred thousand small writes. */
+/** The smallest window, in segments. By default that is a few hundred thousand small writes. */
 const segmentsMin = 4;
 
 /** Byte offsets sampled per `trailingBytes`. Bounds memory to a few hundred samples. */
@@ -47,6 +50,7 @@ export interface LogCompactorOptions {
   readonly quarantine: { readonly suspectIndex: number };
 }
 
+/** Converts limits in bytes to indexes, without a record of every entry's size. */
 interface OffsetSample {
   readonly index: number;
   /** The total size of the entries applied since startup, up to and including this one. */
@@ -62,11 +66,15 @@ export class LogCompactor {
   #compactedIndex: number;
   #entriesSinceCompaction = 0;
   #bytesSinceCompaction = 0;
-  #isQuerying = false;
+  #isSyncingDatabase = false;
   /** Commands applied since startup or the last requested snapshot. */
   #commands = 0;
 
-  /** Entries up to `appliedIndex` are applied; those before the start are not counted in bytes. */
+  /**
+   * @param compactedIndex the last entry that the log has discarded
+   * @param appliedIndex the last entry in the database. The sizes of the entries up to it are not
+   *   known, so they do not count against the limits in bytes.
+   */
   constructor(options: LogCompactorOptions, compactedIndex: LogIndex, appliedIndex: LogIndex) {
     this.#options = options;
     this.#compactedIndex = compactedIndex;
@@ -93,10 +101,11 @@ export class LogCompactor {
       // A restarted writer reports some entries again.
       if (index <= this.#appliedIndex) continue;
       this.#appliedIndex = index;
-      this.#appliedBytes += data.length + entryOverheadBytes;
+      const bytes = data.length + entryOverheadBytes;
+      this.#appliedBytes += bytes;
+      this.#bytesSinceCompaction += bytes;
       this.#entriesSinceCompaction += 1;
       if (kind === 'command') this.#commands += 1;
-      this.#bytesSinceCompaction += data.length + entryOverheadBytes;
     }
     this.#compactSuspectEntries(this.#appliedIndex);
     const last = this.#samples.at(-1);
@@ -104,14 +113,16 @@ export class LogCompactor {
       this.#samples.push({ index: this.#appliedIndex, bytes: this.#appliedBytes });
     }
     const stepEntries = Math.max(stepEntriesMin, Math.floor(trailingEntries / 8));
-    if (this.#entriesSinceCompaction >= stepEntries || this.#bytesSinceCompaction >= segmentBytes)
-      void this.#compact();
+    const isDue =
+      this.#entriesSinceCompaction >= stepEntries || this.#bytesSinceCompaction >= segmentBytes;
+    if (isDue) void this.#compact();
   }
 
   /**
-   * Stops the core from replicating suspect entries; a follower that lacks them gets a snapshot.
-   * They stay on disk until the next compaction. Entries up to `appliedIndex` must be applied, and
-   * durable in the log.
+   * Stops the core from replicating suspect entries, which could spread this node's divergence. A
+   * follower that lacks them gets a snapshot. They stay on disk until the next compaction.
+   *
+   * @param appliedIndex the entries up to it must be applied, and durable in the log
    */
   #compactSuspectEntries(appliedIndex: number): void {
     const index = logIndex(this.#options.quarantine.suspectIndex);
@@ -134,18 +145,21 @@ export class LogCompactor {
   }
 
   async #compact(): Promise<void> {
-    if (this.#isQuerying) return;
-    this.#isQuerying = true;
+    if (this.#isSyncingDatabase) return;
+    this.#isSyncingDatabase = true;
     this.#entriesSinceCompaction = 0;
     this.#bytesSinceCompaction = 0;
+    // Without a writer nothing is known to be durable, so nothing is discarded this time.
     const durable = await this.#options.supervisor.durableIndex().catch(() => 0);
-    this.#isQuerying = false;
+    this.#isSyncingDatabase = false;
     this.#compactTo(durable, this.#options.settings.trailingEntries);
   }
 
   #compactTo(durable: number, trailingEntries: number): void {
     const index = Math.min(durable, this.#discardableIndex(trailingEntries));
-    if (index <= this.#compactedIndex || !this.#options.configurations.flush()) return;
+    if (index <= this.#compactedIndex) return;
+    // Until the configuration is in its file, the log has the only copy of the members and users.
+    if (!this.#options.configurations.flush()) return;
     this.#compactedIndex = index;
     this.#samples = this.#samples.filter((sample) => sample.index >= index);
     // Tell the core first, so that it does not request entries that are being deleted.
@@ -160,14 +174,14 @@ export class LogCompactor {
       this.#appliedIndex - trailingEntries,
       this.#indexBeforeLastBytes(this.#windowBytes()),
     );
+    // Infinity if no entry is needed.
     let neededIndex = Math.min(...holders.flatMap(({ heldIndex }) => heldIndex ?? []));
     for (const { match, isActive, needsSnapshot } of raft.followers) {
       if (isActive && !needsSnapshot && match < neededIndex) neededIndex = match;
     }
-    return Math.max(
-      Math.min(windowStartIndex, neededIndex),
-      this.#indexBeforeLastBytes(neededBytesFactor * settings.trailingBytes),
-    );
+    const unneededIndex = Math.min(windowStartIndex, neededIndex);
+    const overLimitIndex = this.#indexBeforeLastBytes(neededBytesFactor * settings.trailingBytes);
+    return Math.max(unneededIndex, overLimitIndex);
   }
 
   /** The size limit of the trailing window. */
@@ -175,7 +189,8 @@ export class LogCompactor {
     const { raft, settings, databaseBytes } = this.#options;
     const { trailingBytes, segmentBytes } = settings;
     const isAlone = raft.softState.role === 'leader' && raft.followers.length === 0;
-    // A single node has no followers, and is unavailable while it verifies its log at startup.
+    // A single node has no follower that could use the window. It verifies its whole log at
+    // startup, so a longer one would only prolong the outage of each restart.
     if (isAlone) return Math.min(trailingBytes, segmentBytes);
     try {
       const share = Math.max(databaseShare * databaseBytes(), segmentsMin * segmentBytes);

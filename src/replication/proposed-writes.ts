@@ -1,6 +1,7 @@
 // Tracks requests whose entries are in the log. A request completes when its index is applied: with
 // its outcome if the entry's term matches, otherwise with `applied: no` (Raft's Log Matching
 // property).
+import type { EntryId } from '#db/writer/state-machine.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import {
   type Respond,
@@ -8,12 +9,6 @@ import {
   type WriteRefusal,
   type WriteReply,
 } from '#protocol/write-request.ts';
-
-/** Identifies a log entry. */
-export interface EntryId {
-  readonly index: number;
-  readonly term: number;
-}
 
 /** The outcome of an entry that was applied from the log. */
 export interface EntryOutcome {
@@ -25,7 +20,9 @@ interface ProposedWrite extends EntryId {
   readonly respond: Respond;
   /** From the leader's execution. Undefined if the outcome comes from applying the entry. */
   readonly outcome: Outcome | undefined;
+  /** `renderBits` of the outcome. */
   readonly render: number;
+  /** The monotonic time after which the client is told that the outcome is unknown. */
   readonly expiresMs: number;
 }
 
@@ -50,7 +47,7 @@ const resultLost: WriteRefusal = {
 const replyWith = (index: number, outcome: Outcome | undefined): WriteReply =>
   outcome === undefined ? resultLost : { kind: 'outcome', index, outcome };
 
-/** Usually one batch; more after leadership was lost and regained. */
+/** A plain list suffices: it has one batch, or a few after leadership was lost and regained. */
 export class ProposedWrites {
   #writes: ProposedWrite[] = [];
 
@@ -75,22 +72,27 @@ export class ProposedWrites {
     const [first, last] = [entries[0], entries.at(-1)];
     if (first === undefined || last === undefined) return;
     this.#settle(({ index, term, outcome }) => {
-      // Terms never decrease along the log.
+      // This index is not applied yet. But terms never decrease along the log, so once an entry of
+      // a later term is committed before it, this one can never commit.
       if (index > last.index) return term < last.term ? entryReplaced : undefined;
       const entry = entries[index - first.index];
+      // The database passed this index without a report, so the entry's term there is unknown.
       if (entry === undefined) return outcomeUnknown;
       if (entry.term !== term) return entryReplaced;
-      return replyWith(
-        index,
-        outcome ?? outcomes.find((candidate) => candidate.index === index)?.outcome,
-      );
+      const result = outcome ?? outcomes.find((candidate) => candidate.index === index)?.outcome;
+      return replyWith(index, result);
     });
   }
 
-  /** A new writer has opened the database, whose last entry is this one. */
+  /**
+   * A new writer has opened the database, whose last entry is `last`. The previous one may have
+   * committed entries and died before it reported them.
+   */
   reopened(last: EntryId): void {
     this.#settle(({ index, term, outcome }) => {
       if (index > last.index) return undefined;
+      // A leader never replaces its own entries, so a later one of the same term proves that this
+      // one was applied. An entry of another term proves nothing either way.
       return term === last.term ? replyWith(index, outcome) : outcomeUnknown;
     });
   }
@@ -104,6 +106,7 @@ export class ProposedWrites {
     this.#settle(({ expiresMs }) => (nowMs > expiresMs ? timedOut : undefined));
   }
 
+  /** Responds to the writes for which `replyTo` has a reply, and keeps the others. */
   #settle(replyTo: (write: ProposedWrite) => WriteReply | undefined): void {
     for (const write of this.#writes.splice(0)) {
       const reply = replyTo(write);

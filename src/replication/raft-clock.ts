@@ -1,6 +1,9 @@
 // Gives the Raft core its ticks. While the core has nothing to do for some ticks, they are given
-// together, so that an idle node wakes up only for heartbeats. However long the process was paused,
-// it counts only the ticks that it meant to sleep.
+// together, so that an idle node wakes up only for heartbeats.
+//
+// However long the process was paused, only the ticks that it meant to sleep count. A follower
+// would otherwise campaign after a pause, before it had read the heartbeats that wait in its
+// socket.
 import { EventEmitter } from 'node:events';
 import type { Clock } from '#io/clock.ts';
 import type { Message } from '#raft/message.ts';
@@ -27,7 +30,7 @@ export class RaftClock extends EventEmitter<{ beat: [] }> implements Disposable 
   readonly #options: RaftClockOptions;
   readonly #ticksMax: number;
   #timer: NodeJS.Timeout | undefined;
-  /** The current sleep. */
+  /** The length of the current sleep in ticks, and the monotonic time at which it began. */
   #ticks = 0;
   #sinceMs = 0;
   #isStopped = false;
@@ -37,7 +40,8 @@ export class RaftClock extends EventEmitter<{ beat: [] }> implements Disposable 
     this.#options = options;
     const { driver, electionMs } = options;
     this.#ticksMax = Math.max(1, Math.floor(Math.min(sleepMsMax, electionMs / 4) / raftTickMs));
-    // These two reset the core's timers, so the time before them does not count.
+    // A change of role and a message from the leader reset the core's timers, so the sleep starts
+    // again too. Ticks from before the reset would otherwise make the next timeout come early.
     driver.on('role', () => this.#sleep());
     driver.on('received', (messages) => {
       if (messages.some(this.#isLeaderContact)) this.#beat();
@@ -59,7 +63,9 @@ export class RaftClock extends EventEmitter<{ beat: [] }> implements Disposable 
 
   readonly #wake = (): void => {
     const { raft, driver, shouldTick } = this.#options;
-    if (shouldTick()) for (let tick = 0; tick < this.#ticks; tick++) raft.tick();
+    if (shouldTick()) {
+      for (let tick = 0; tick < this.#ticks; tick++) raft.tick();
+    }
     driver.drain();
     this.#beat();
   };
@@ -77,7 +83,10 @@ export class RaftClock extends EventEmitter<{ beat: [] }> implements Disposable 
     this.#wakeAfter(this.#ticks * raftTickMs);
   }
 
-  /** Ends a longer sleep at the next tick, if the core needs every tick again. */
+  /**
+   * Ends a longer sleep at the next tick, if the core needs every tick again. A busy leader
+   * announces its commit index on ticks, so followers would otherwise wait for the next heartbeat.
+   */
   #wakeIfBusy(): void {
     const { raft, clock } = this.#options;
     if (this.#ticks === 1 || raft.idleTicks > 1) return;

@@ -1,5 +1,7 @@
 // Connects the Raft core to the disk and the network, following the contract of Ready. It makes no
-// decisions. It must never send a message before the state that the message depends on is durable.
+// decisions. It must never send a message before the state that the message depends on is durable:
+// after a crash, the node could otherwise vote twice in a term, or lack entries that it has
+// acknowledged.
 import { EventEmitter } from 'node:events';
 import type { DurableLog } from '#log/durable-log.ts';
 import type { Message } from '#raft/message.ts';
@@ -41,6 +43,7 @@ export interface DriverEvents {
   error: [error: Error];
 }
 
+/** An append that is not durable yet, and the messages to send once it is. */
 interface PendingSync {
   readonly sequence: number;
   readonly messages: Message[];
@@ -56,7 +59,7 @@ export class RaftDriver extends EventEmitter<DriverEvents> {
   #stopped = false;
   #commitIndex: LogIndex;
   #softState: SoftState;
-  /** The batch with the record of an installed snapshot, while it is not durable. */
+  /** The sequence number of the append that records an installed snapshot, until it is durable. */
   #snapshotSequence: number | undefined;
 
   constructor({ raft, log, logEvents, transport }: RaftDriverOptions) {
@@ -79,7 +82,7 @@ export class RaftDriver extends EventEmitter<DriverEvents> {
     this.#run(() => undefined);
   }
 
-  /** The oldest append that is not yet durable, if any. */
+  /** The sequence number of the oldest append that is not yet durable, if any. */
   get pendingAppend(): number | undefined {
     return this.#pendingSyncs[0]?.sequence;
   }
@@ -121,7 +124,8 @@ export class RaftDriver extends EventEmitter<DriverEvents> {
 
   #send(messages: readonly Message[]): void {
     if (messages.length === 0) return;
-    this.#transport.send(this.#annotators.reduce((all, annotate) => all.map(annotate), messages));
+    const annotated = this.#annotators.reduce((all, annotate) => all.map(annotate), messages);
+    this.#transport.send(annotated);
   }
 
   #handleReady(ready: Ready): void {
@@ -157,7 +161,10 @@ export class RaftDriver extends EventEmitter<DriverEvents> {
     });
   }
 
-  /** A message that needs no sync of its own may still depend on one in progress. */
+  /**
+   * A message that needs no sync of its own may still depend on one in progress. For example, the
+   * reply to a repeated append acknowledges entries that are still being written.
+   */
   #sendAfterSync(messages: readonly Message[]): void {
     const last = this.#pendingSyncs.at(-1);
     if (last === undefined) this.#send(messages);

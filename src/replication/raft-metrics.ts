@@ -10,13 +10,15 @@ import { Histogram } from '#telemetry/histogram.ts';
 import type { LogEvents } from './consensus.ts';
 import type { RaftDriver } from './raft-driver.ts';
 
-/** Uncommitted batches beyond this number are not timed. */
+/** Further uncommitted batches are not timed, which bounds the memory used without a quorum. */
 const pendingBatchesMax = 1024;
 
 interface PendingBatch {
   readonly lastIndex: LogIndex;
   readonly atMs: number;
 }
+
+const isCampaigning = (role: Role): boolean => role === 'candidate' || role === 'pre-candidate';
 
 export class RaftMetrics {
   lastSyncMicroseconds = 0;
@@ -47,26 +49,21 @@ export class RaftMetrics {
 
   #roleChanged({ role, leader }: SoftState): void {
     if (role === 'leader' && this.#role !== 'leader') this.#electionsWon += 1;
-    const isCampaigning = role === 'candidate' || role === 'pre-candidate';
     // A successful PreVote and the election that follows count as one campaign.
-    if (isCampaigning && this.#role !== 'candidate' && this.#role !== 'pre-candidate')
-      this.#campaigns += 1;
+    if (isCampaigning(role) && !isCampaigning(this.#role)) this.#campaigns += 1;
     if (leader !== undefined && leader !== this.#leader) {
       this.#leaderChanges += 1;
       this.#leader = leader;
     }
+    // The next leader may commit other entries at these indexes, which would give false latencies.
     if (role !== 'leader') this.#pendingBatches = [];
     this.#role = role;
   }
 
   #appended(entries: readonly Entry[]): void {
     const last = entries.at(-1);
-    if (
-      this.#role !== 'leader' ||
-      last === undefined ||
-      this.#pendingBatches.length >= pendingBatchesMax
-    )
-      return;
+    if (this.#role !== 'leader' || last === undefined) return;
+    if (this.#pendingBatches.length >= pendingBatchesMax) return;
     this.#pendingBatches.push({ lastIndex: last.index, atMs: this.#clock.monotonicMs() });
   }
 

@@ -25,6 +25,9 @@ export const termAt = (log: RecoveredLog, index: number): Term | undefined => {
 };
 
 /**
+ * Computes the core's initial state. Call `requireLogCoversDatabase` first: this discards a log
+ * that lacks the database's last entry.
+ *
  * @param configurationIndex a committed entry at which `membership` is in effect. The database may
  *   be behind it, after a power cut.
  * @throws CodedError `log_damaged` if entries are missing between the database and the log
@@ -65,8 +68,9 @@ export const planRaftStart = (
       },
     };
   }
-  // After a snapshot, the database is ahead of the log or has a different history. Restart the log
-  // after the applied index and keep the vote.
+  // After a snapshot, the database is ahead of the log or has a different history, so the log
+  // restarts after the applied index. The term and vote stay, or the node could vote twice in a
+  // term.
   const appliedTerm = term(database.appliedTerm);
   const hardState = { ...log.hardState, commitIndex: appliedIndex };
   return {
@@ -91,9 +95,13 @@ export const planRaftStart = (
 };
 
 /**
- * Only durable entries are applied, so the log must have the database's last entry. Otherwise the
- * log lost its tail, or a hijacked writer forged the position to have the log discarded. Either is
- * harmless only for a single voter. A snapshot that repairs a database may be ahead of the log.
+ * Refuses a database whose last entry is not in the log. Only durable entries are applied, so
+ * either the log has lost its tail, or a hijacked writer has forged the position to have the log
+ * discarded. The node would then vote without entries that it has acknowledged, and could elect a
+ * leader that lacks them.
+ *
+ * There are two exceptions. A single voter has no other to elect, and a database that came in a
+ * snapshot never had its entries in this log.
  *
  * @param stored the node's own records, which include the last snapshot that it received. In format
  *   2 there are none, and the name of the generation identifies a snapshot.

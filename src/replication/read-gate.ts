@@ -1,4 +1,6 @@
-// Delays an API server's reads while the database catches up after startup (see node-state.ts).
+// Delays an API server's reads while the database catches up after startup (see node-state.ts). A
+// write is acknowledged once it is durable in the log, so after a crash the database may lack
+// writes that clients have already seen.
 
 import { pauseTolerantTimeout } from '#io/timers.ts';
 import { visibleWaitMs } from '#limits.ts';
@@ -12,7 +14,10 @@ const notCaughtUp = refused(
 
 export class ReadGate {
   isOpen = false;
-  /** Exists from when the first read waits until the gate opens. */
+  /**
+   * Exists from when the first read waits until the gate opens. All reads share it, so once it has
+   * timed out, later ones are decided at once instead of each waiting in vain.
+   */
   #wait: { readonly ended: Promise<void>; readonly end: () => void } | undefined;
 
   update(isCatchingUp: boolean): void {
@@ -23,7 +28,7 @@ export class ReadGate {
   }
 
   /**
-   * Resolves with a refusal, or with nothing when the read may begin.
+   * Resolves with nothing when the read may begin, or with `not_ready` after `visibleWaitMs`.
    *
    * @param mayBeStale the client accepts old data, so it goes ahead if catching up takes too long
    */

@@ -1,5 +1,6 @@
 // ReadIndex for linearizable reads (Raft dissertation, 6.4). Requests of one event-loop turn share
-// a round of quorum confirmation. A request never uses a round that started before it arrived.
+// a round of quorum confirmation. A request never joins a round that has already started, because
+// that round's index may lack a write that was acknowledged since.
 import type { ReadIndexReply } from '#protocol/backend.ts';
 import { backendRefusalOf, refused } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
@@ -11,6 +12,9 @@ type ReadIndexCallback = (reply: ReadIndexReply) => void;
 export class ReadRounds {
   readonly #raft: Raft;
   #nextRound: ReadIndexCallback[] = [];
+  /**
+   * The rounds that wait for a quorum, by the number (context) that Raft returns with the result.
+   */
   readonly #rounds = new Map<number, readonly ReadIndexCallback[]>();
   #nextContext = 1;
   #scheduled = false;
@@ -29,7 +33,10 @@ export class ReadRounds {
     });
   }
 
-  /** Obtains the index that must be applied before a read is linearizable. */
+  /**
+   * Resolves with the index that must be applied before a read is linearizable, or with a refusal
+   * such as `not_leader`.
+   */
   request(): Promise<ReadIndexReply> {
     this.#schedule();
     return new Promise((resolve) => this.#nextRound.push(resolve));
@@ -67,6 +74,7 @@ export class ReadRounds {
     if (this.#nextRound.length === 0) return;
     const context = this.#nextContext;
     const refusal = this.#raft.readIndex(context);
+    // A new leader's commit index may still be too low. The requests stay for the next `commit`.
     if (refusal?.kind === 'no-entry-of-own-term-committed') return;
     const waiting = this.#nextRound;
     this.#nextRound = [];

@@ -6,6 +6,9 @@
 //       |            ^
 //       +-> holding -+
 //
+// A *held* transaction is an interactive one that writes: its client has the writer to itself, and
+// sends statements in *steps*, which become one entry at the commit.
+//
 // The writer serves its calls in order, so the next batch may follow COMMIT without waiting for its
 // reply. It still runs on committed data only.
 //
@@ -13,6 +16,7 @@
 // its process, the state returns to `following`, and committed entries are applied from the log.
 //
 // This module has no I/O and no clock of its own, so the simulator runs it.
+import type { EntryId } from '#db/writer/state-machine.ts';
 import { invariant } from '#invariant.ts';
 import { isMaintenance } from '#protocol/maintenance-codec.ts';
 import { noResults, type Outcome } from '#protocol/outcome.ts';
@@ -28,20 +32,24 @@ import {
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, type LogIndex, logIndex } from '#raft/types.ts';
 import { checkWallTime, Watchdog, type WriterUsage } from '#workers/writer/watchdog.ts';
-import { extendDeadline, FairQueue, type QueuedWrite } from './fair-queue.ts';
-import { type EntryId, type EntryOutcome, ProposedWrites } from './proposed-writes.ts';
+import { beginsHold, extendDeadline, FairQueue, type PendingWrite } from './fair-queue.ts';
+import { type EntryOutcome, ProposedWrites } from './proposed-writes.ts';
 
 /** Requests to execute as the entries from `firstIndex` on. */
 export interface Batch {
   readonly term: number;
   readonly firstIndex: number;
-  /** The writer marks request `n` with `firstTicket + n`. Tickets are never used twice. */
+  /**
+   * Before it begins request `n`, the writer records `firstTicket + n` in its marker file. That
+   * identifies the request if the writer hangs or dies. Tickets are never used twice, so that the
+   * mark of an earlier batch blames no request of this one.
+   */
   readonly firstTicket: number;
   readonly requests: readonly WriteRequest[];
 }
 
 /** The result of one request of a batch. An `unlogged` one changed nothing and has no index. */
-export type Execution = { readonly wallMs: number } & (
+export type SequencedResult = { readonly wallMs: number } & (
   | {
       readonly kind: 'entry';
       readonly data: Uint8Array;
@@ -64,16 +72,16 @@ export interface SequencedWriter {
   /** Applies the log up to `index`, in this process or the next. Reports `applied`. */
   applyThrough(index: LogIndex): void;
   /** Executes at least the first request, and leaves the transaction open. */
-  execute(batch: Batch, done: (executions: readonly Execution[]) => void): void;
+  execute(batch: Batch, done: (results: readonly SequencedResult[]) => void): void;
   /** Opens a held transaction. */
   begin(request: WriteRequest, done: StepDone): void;
   /** Executes statements in the held transaction. */
   run(request: WriteRequest, done: StepDone): void;
   /** Turns the held transaction into an executed batch of one request. */
-  finish(batch: Batch, done: (executions: readonly Execution[]) => void): void;
+  finish(batch: Batch, done: (results: readonly SequencedResult[]) => void): void;
   /**
    * Commits the open transaction, which holds exactly these entries. Reports `applied`. Returns
-   * false if the call is held back, so that a later one would overtake it.
+   * false if the call is postponed, so that a later one would overtake it.
    */
   commit(entries: readonly Entry[]): boolean;
   /** Harmless if no transaction is open. */
@@ -95,7 +103,8 @@ export interface SequencerOptions {
   /** `db.writeMemoryBytes`. */
   readonly residentBytesMax: number;
   /**
-   * `db.transactionBlockMs`: how long a holder's pauses may keep other writes waiting, in total.
+   * `db.transactionBlockMs`: how long a held transaction may keep other writes waiting
+   * between its steps, in total.
    */
   readonly blockMsMax: number;
 }
@@ -112,30 +121,37 @@ interface Executing {
   /** The last entry in the database when the writer begins the batch. */
   readonly baseIndex: number;
   readonly firstTicket: number;
-  readonly writes: readonly QueuedWrite[];
-  /** The batch finishes a held transaction, so it cannot be executed again. */
-  readonly held: boolean;
-  /** One of its requests, or a step of its held transaction, is `long`. */
+  readonly writes: readonly PendingWrite[];
+  /**
+   * `queued` requests can return to the queue if the batch is lost. The commit of a `held`
+   * transaction cannot, because the effects of its steps are lost with it.
+   */
+  readonly origin: 'queued' | 'held';
+  /** One of its requests or steps changes the schema or loads data; see `WriteRequest.long`. */
   readonly long: boolean;
   /** The request that was running at the last tick, and since when. */
-  running: QueuedWrite | undefined;
+  running: PendingWrite | undefined;
   sinceMs: number;
   watchdog: Watchdog;
 }
 
-/** A client holds the writer for an interactive transaction. */
+/** A client holds the writer for a held transaction. */
 interface Holding {
   readonly kind: 'holding';
   readonly term: number;
   readonly baseIndex: number;
-  readonly holder: QueuedWrite;
+  /** The request that began the transaction. */
+  readonly holder: PendingWrite;
   readonly sinceMs: number;
   readonly watchdog: Watchdog;
-  step: QueuedWrite | undefined;
+  /** The step that the writer is running. Undefined while it waits for the client. */
+  step: PendingWrite | undefined;
   /** One of its steps was `long`. */
   long: boolean;
-  tickMs: number;
+  lastTickMs: number;
+  /** The total time of its steps. */
   runningMs: number;
+  /** The total time between its steps during which other requests waited. */
   blockingMs: number;
 }
 
@@ -145,7 +161,10 @@ interface Replicating {
   readonly term: number;
   readonly lastIndex: number;
   readonly entries: readonly Entry[];
-  /** It reloads the schema, loads data or does maintenance, for which no later request must pay. */
+  /**
+   * Its COMMIT reloads the schema, loads data or does maintenance. The next batch waits for the
+   * reply to that, or the time would count against the limit of its first request.
+   */
   readonly hasLongCommit: boolean;
 }
 
@@ -176,10 +195,13 @@ export class Sequencer {
   readonly #proposed = new ProposedWrites();
   /** Strong reads. Any entry that is proposed after their arrival serves as their barrier. */
   readonly #barriers: Respond[] = [];
-  /** The barriers have already waited for a batch that proposed nothing. */
+  /**
+   * The barriers have waited for a batch that proposed nothing, so they get their own entry next. A
+   * series of writes that are killed or rolled back would otherwise starve strong reads.
+   */
   #barriersOverdue = false;
   #state: State = following;
-  /** Undefined while there is no writer. */
+  /** The last entry in the database. Undefined while there is no writer. */
   #appliedIndex: number | undefined;
   /** The last entry of a COMMIT that the next batch may follow, until the writer confirms it. */
   #committingIndex: number | undefined;
@@ -206,8 +228,9 @@ export class Sequencer {
   /** The number of pending requests, including the held transaction. At 0, `tick` is a no-op. */
   get size(): number {
     const state = this.#state;
-    const activeCount =
-      state.kind === 'executing' ? state.writes.length : state === following ? 0 : 1;
+    let activeCount = 0;
+    if (state.kind === 'executing') activeCount = state.writes.length;
+    else if (state.kind !== 'following') activeCount = 1;
     return this.#queue.size + this.#barriers.length + this.#proposed.size + activeCount;
   }
 
@@ -223,7 +246,10 @@ export class Sequencer {
     return this.#state === following || this.#pausedMs >= this.#options.blockMsMax;
   }
 
-  /** Before a transfer: begins nothing until `resume`. The writes that wait do not expire. */
+  /**
+   * Begins no further write until `resume`, because a transfer of leadership would roll it back.
+   * The pause does not count against the deadlines of the writes that wait.
+   */
   pause(): void {
     this.#pausedSinceMs = this.#now();
   }
@@ -246,7 +272,7 @@ export class Sequencer {
   }
 
   /**
-   * Queues the start of an interactive transaction. Once `respond` gets an outcome, the caller
+   * Queues the start of a held transaction. Once `respond` gets an outcome, the caller
    * holds the writer until it calls `commitHeld` or `onLost` is called. It sends one step at a
    * time.
    */
@@ -287,7 +313,7 @@ export class Sequencer {
    * Refuses a request that is not in the log yet, killing it if it runs. False if there is none.
    */
   cancel(requestId: string, reason: WriteRefusal): boolean {
-    const matches = ({ request }: QueuedWrite): boolean => request.requestId === requestId;
+    const matches = ({ request }: PendingWrite): boolean => request.requestId === requestId;
     const queued = this.#queue.remove(matches);
     for (const { respond } of queued) respond(reason);
     const state = this.#state;
@@ -304,7 +330,8 @@ export class Sequencer {
 
   /**
    * The applied index that a read at `index` has to wait for. Entries that are appended while a
-   * write executes change no data, so reads do not wait for them.
+   * write executes cannot be applied until it ends, so one slow write would stop all reads. They
+   * change no data, so a read can do without them.
    */
   readableIndex(index: number): number {
     const state = this.#state;
@@ -334,6 +361,7 @@ export class Sequencer {
 
   /** The writer has committed these consecutive entries to the database. */
   applied(entries: readonly EntryId[], outcomes: readonly EntryOutcome[]): void {
+    // A late reply of a killed writer must not make `advance` believe that there is a writer.
     if (this.#appliedIndex !== undefined) this.#appliedIndex = entries.at(-1)?.index;
     this.#committingIndex = undefined;
     this.#proposed.applied(entries, outcomes);
@@ -363,29 +391,18 @@ export class Sequencer {
     const wasCommitting = this.#committingIndex !== undefined;
     this.#forgetWriter();
     const state = this.#state;
-    const chargeForCrash = (write: QueuedWrite | undefined): void => {
-      if (write === undefined || fault?.code !== 'statement_too_expensive') return;
-      this.#recovery = { user: write.request.user, sinceMs: this.#now() };
-    };
-    if (state.kind === 'holding') {
-      if (!wasCommitting) chargeForCrash(state.step);
-      this.#endHold(state, wasCommitting ? writerDied : (fault ?? writerDied));
-    } else if (state.kind !== 'executing') this.#follow();
-    // The writer had not reached this batch, so none of its requests is to blame.
-    else if (wasCommitting && !state.held) this.#abortBatch(state, undefined, writerDied);
-    else {
-      const write = this.#findRunningWrite(state, this.#writer.usage());
-      chargeForCrash(write);
-      if (fault !== undefined || state.held) {
-        this.#abortBatch(state, write ?? state.writes[0], fault ?? writerDied);
-      } else if (write?.crashed === true) {
-        this.#recovery = { user: write.request.user, sinceMs: this.#now() };
-        this.#abortBatch(state, write, crashedTwice);
-      } else {
-        // A SIGKILL may have an external cause, so the request is retried once.
-        if (write !== undefined) write.crashed = true;
-        this.#abortBatch(state, undefined, writerDied);
-      }
+    if (state.kind === 'executing') {
+      // A writer that died in the previous COMMIT had not reached this batch, so all of it reruns.
+      const isInnocent = wasCommitting && state.origin === 'queued';
+      if (isInnocent) this.#abortBatch(state, undefined, writerDied);
+      else this.#blameRunningWrite(state, fault);
+    } else if (state.kind === 'holding') {
+      // Likewise, a fault in the previous COMMIT is not that of this transaction.
+      const ownFault = wasCommitting ? undefined : fault;
+      this.#chargeIfCrashed(state.step, ownFault);
+      this.#endHold(state, ownFault ?? writerDied);
+    } else {
+      this.#follow();
     }
   }
 
@@ -395,13 +412,17 @@ export class Sequencer {
     const { role, term } = this.#raft.softState;
     const { lastIndex } = this.#raft;
     const writerIndex = this.#committingIndex ?? this.#appliedIndex;
-    // A leader's log ends with an entry of its own term, so that entry is committed too.
-    if (this.#state !== following || role !== 'leader' || writerIndex !== lastIndex) return;
+    if (this.#state !== following || role !== 'leader') return;
+    // A write must execute on the result of the whole log, because that is the state on which the
+    // followers will apply it. A new leader's log ends with an entry of its own term, so this also
+    // waits until the entries of earlier leaders are committed.
+    if (writerIndex !== lastIndex) return;
     const writes = this.#barriersOverdue ? [] : this.#takeBatch();
+    // Cleared again as soon as an entry is proposed.
     this.#barriersOverdue = this.#barriers.length > 0;
     const [first] = writes;
     if (first === undefined) this.#proposeBarrier();
-    else if (first.onLost !== undefined) this.#beginHold(first, term, lastIndex);
+    else if (beginsHold(first)) this.#beginHold(first, term, lastIndex);
     else this.#execute(writes, term, lastIndex);
   }
 
@@ -417,6 +438,7 @@ export class Sequencer {
       const expired = this.#queue.expire(nowMs, this.#runningMs(nowMs) + this.#pausedMs);
       for (const { respond } of expired) respond(waitedTooLong);
     }
+    // No event marks the end of a user's pause in the queue, so look again.
     if (this.#state === following && this.#queue.size > 0) this.#options.wake();
   }
 
@@ -429,11 +451,14 @@ export class Sequencer {
     const state = this.#state;
     if (state.kind === 'holding') return state.runningMs;
     if (state.kind === 'executing') return state.running === undefined ? 0 : nowMs - state.sinceMs;
-    return nowMs - (this.#maintenance?.sinceMs ?? nowMs);
+    return this.#maintenance === undefined ? 0 : nowMs - this.#maintenance.sinceMs;
   }
 
-  /** Returns a `respond` that charges the user for the time until the entry is applied. */
-  #timeMaintenance({ request, respond }: QueuedWrite): Respond {
+  /**
+   * Returns a `respond` that charges the user for the time until the entry is applied. Maintenance
+   * does its work only then, so a user could otherwise occupy the writer with VACUUM for free.
+   */
+  #timeMaintenance({ request, respond }: PendingWrite): Respond {
     const sinceMs = this.#now();
     this.#maintenance = { sinceMs };
     return (reply) => {
@@ -444,13 +469,13 @@ export class Sequencer {
     };
   }
 
-  #enqueue(write: QueuedWrite): void {
+  #enqueue(write: PendingWrite): void {
     if (this.#raft.softState.role !== 'leader') write.respond(notLeader);
     else if (this.#queue.push(write)) this.#options.wake();
     else write.respond(queueFull);
   }
 
-  #takeBatch(): readonly QueuedWrite[] {
+  #takeBatch(): readonly PendingWrite[] {
     if (this.#queue.size === 0 || this.#pausedSinceMs !== undefined) return [];
     const nowMs = this.#now();
     return this.#queue.takeBatch(nowMs).filter(({ request, respond }) => {
@@ -460,8 +485,7 @@ export class Sequencer {
     });
   }
 
-  #execute(writes: readonly QueuedWrite[], term: number, baseIndex: number, hold?: Holding): void {
-    const held = hold !== undefined;
+  #execute(writes: readonly PendingWrite[], term: number, baseIndex: number, hold?: Holding): void {
     const firstTicket = this.#nextTicket;
     this.#nextTicket += writes.length;
     const state: Executing = {
@@ -470,7 +494,7 @@ export class Sequencer {
       baseIndex,
       firstTicket,
       writes,
-      held,
+      origin: hold === undefined ? 'queued' : 'held',
       long: hold?.long ?? writes.some(({ request }) => request.long === true),
       running: undefined,
       sinceMs: this.#now(),
@@ -479,42 +503,45 @@ export class Sequencer {
     this.#state = state;
     const requests = writes.map(({ request }) => request);
     const batch = { term, firstIndex: baseIndex + 1, firstTicket, requests };
-    const done = (executions: readonly Execution[]): void => {
-      if (this.#state === state) this.#onExecuted(state, executions);
+    const done = (results: readonly SequencedResult[]): void => {
+      // The batch may have been aborted while this reply was on its way.
+      if (this.#state === state) this.#onExecuted(state, results);
     };
-    if (held) this.#writer.finish(batch, done);
+    if (state.origin === 'held') this.#writer.finish(batch, done);
     else this.#writer.execute(batch, done);
   }
 
-  #onExecuted(state: Executing, executions: readonly Execution[]): void {
+  #onExecuted(state: Executing, results: readonly SequencedResult[]): void {
     const { term, writes } = state;
     if (!this.#isLeaderIn(term)) {
       this.#rollBack();
       for (const { respond } of writes) respond(notLeader);
       return;
     }
-    // Configuration entries and content checks do not wait for the writer.
+    // Configuration entries and content checks do not wait for the writer, so one may have taken an
+    // index that this batch was executed for. Its transaction would then commit a wrong position.
     const displaced = this.#raft.lastIndex !== state.baseIndex;
-    if (displaced && !state.held) {
+    if (displaced && state.origin === 'queued') {
       this.#queue.putBack(writes);
       this.#rollBack();
       return;
     }
-    this.#queue.putBack(writes.slice(executions.length));
+    // The writer may end a batch early.
+    this.#queue.putBack(writes.slice(results.length));
     const nowMs = this.#now();
     const finished: ExecutedWrite[] = [];
-    for (const [offset, execution] of executions.entries()) {
+    for (const [offset, result] of results.entries()) {
       const write = writes[offset];
       invariant(write !== undefined, 'the writer must execute only the requests it was sent');
-      this.#queue.charge(write.request.user, execution.wallMs, nowMs);
-      if (execution.kind === 'unlogged') write.respond(execution.reply);
-      else finished.push({ write, data: execution.data, outcome: execution.outcome });
+      this.#queue.charge(write.request.user, result.wallMs, nowMs);
+      if (result.kind === 'unlogged') write.respond(result.reply);
+      else finished.push({ write, data: result.data, outcome: result.outcome });
     }
     const entries = finished.length === 0 ? [] : this.#propose(finished);
     const { lastIndex } = this.#raft;
     const hasLongCommit = state.long || finished.some(({ outcome }) => outcome === undefined);
-    // The intervening entries changed no data, so a displaced held transaction has the same effect
-    // when it is applied from the log.
+    // A held transaction cannot return to the queue, so it was proposed even if displaced.
+    // It is then applied from the log, with the same effect: the entries between changed no data.
     if (entries.length === 0 || displaced) this.#rollBack();
     else this.#state = { kind: 'replicating', term, lastIndex, entries, hasLongCommit };
   }
@@ -562,8 +589,8 @@ export class Sequencer {
   }
 
   /** Undefined if the writer has not begun the batch: it may be at a COMMIT or a checkpoint. */
-  #findRunningWrite(state: Executing, { ticket }: WriterUsage): QueuedWrite | undefined {
-    return state.writes[state.held ? 0 : ticket - state.firstTicket];
+  #findRunningWrite(state: Executing, { ticket }: WriterUsage): PendingWrite | undefined {
+    return state.writes[state.origin === 'held' ? 0 : ticket - state.firstTicket];
   }
 
   #watchBatch(state: Executing, nowMs: number): void {
@@ -571,6 +598,7 @@ export class Sequencer {
     const usage = this.#writer.usage();
     const running = this.#findRunningWrite(state, usage);
     if (running !== state.running) {
+      // Limits apply to each request, so one must not inherit the time of those before it.
       state.running = running;
       state.sinceMs = nowMs;
       state.watchdog = new Watchdog(this.#options.residentBytesMax);
@@ -578,8 +606,12 @@ export class Sequencer {
     const write = running ?? state.writes[0];
     invariant(write !== undefined, 'a batch must not be empty');
     const wallMs = nowMs - state.sinceMs;
-    // The rest of the batch will return to the queue.
-    if (running !== undefined) for (const other of state.writes) extendDeadline(other, wallMs);
+    if (running !== undefined) {
+      // After a slow request the rest of the batch returns to the queue, and must not expire there
+      // because of this wait.
+      for (const other of state.writes) extendDeadline(other, wallMs);
+    }
+    // Until the writer reaches the batch, its CPU time and memory belong to earlier work.
     let reason =
       running === undefined
         ? checkWallTime(wallMs, write.request.limit)
@@ -590,15 +622,46 @@ export class Sequencer {
     this.#abortBatch(state, write, reason);
   }
 
+  /** Aborts a batch during which the writer died, and decides whether its request is refused. */
+  #blameRunningWrite(state: Executing, fault: WriteRefusal | undefined): void {
+    const write = this.#findRunningWrite(state, this.#writer.usage());
+    this.#chargeIfCrashed(write, fault);
+    if (fault !== undefined || state.origin === 'held') {
+      this.#abortBatch(state, write ?? state.writes[0], fault ?? writerDied);
+    } else if (write?.crashed === true) {
+      this.#chargeForRestart(write.request);
+      this.#abortBatch(state, write, crashedTwice);
+    } else {
+      // A SIGKILL may have an external cause, so the request runs again. It does so only once, or a
+      // write that exhausts the machine's memory would end one writer after another.
+      if (write !== undefined) write.crashed = true;
+      this.#abortBatch(state, undefined, writerDied);
+    }
+  }
+
+  /** A crash in native code has this error code. Other faults, as of the disk, are not a user's. */
+  #chargeIfCrashed(write: PendingWrite | undefined, fault: WriteRefusal | undefined): void {
+    if (write === undefined || fault?.code !== 'statement_too_expensive') return;
+    this.#chargeForRestart(write.request);
+  }
+
+  /** The charge is made in `writerReady`, when the duration is known. */
+  #chargeForRestart({ user }: WriteRequest): void {
+    this.#recovery = { user, sinceMs: this.#now() };
+  }
+
   /** Handles a batch lost with the writer: refuses `culprit` and requeues the other requests. */
-  #abortBatch(state: Executing, culprit: QueuedWrite | undefined, reason: WriteRefusal): void {
+  #abortBatch(state: Executing, culprit: PendingWrite | undefined, reason: WriteRefusal): void {
     const nowMs = this.#now();
     this.#queue.putBack(state.writes.filter((write) => write !== culprit));
     if (state.running !== undefined) {
       this.#queue.charge(state.running.request.user, nowMs - state.sinceMs, nowMs);
     }
     this.#follow();
-    if (culprit !== undefined && !state.held) this.#blockIfExpensive(culprit.request, reason);
+    // The commit of a held transaction has no SQL of its own that could be blocked.
+    if (culprit !== undefined && state.origin === 'queued') {
+      this.#blockIfExpensive(culprit.request, reason);
+    }
     culprit?.respond(reason);
   }
 
@@ -613,11 +676,11 @@ export class Sequencer {
 
   #killWriter(request: WriteRequest, reason: WriteRefusal): void {
     this.#forgetWriter();
-    this.#recovery = { user: request.user, sinceMs: this.#now() };
+    this.#chargeForRestart(request);
     this.#writer.kill(request, reason);
   }
 
-  #beginHold(holder: QueuedWrite, term: number, baseIndex: number): void {
+  #beginHold(holder: PendingWrite, term: number, baseIndex: number): void {
     const nowMs = this.#now();
     const state: Holding = {
       kind: 'holding',
@@ -628,7 +691,7 @@ export class Sequencer {
       watchdog: new Watchdog(this.#options.residentBytesMax),
       step: undefined,
       long: false,
-      tickMs: nowMs,
+      lastTickMs: nowMs,
       runningMs: 0,
       blockingMs: 0,
     };
@@ -645,7 +708,7 @@ export class Sequencer {
     return state;
   }
 
-  #beginStep(state: Holding, step: QueuedWrite): StepDone {
+  #beginStep(state: Holding, step: PendingWrite): StepDone {
     state.step = step;
     return (reply, lost) => {
       if (this.#state !== state) return;
@@ -658,28 +721,40 @@ export class Sequencer {
   }
 
   #watchHold(state: Holding, nowMs: number): void {
-    const elapsedMs = nowMs - state.tickMs;
-    state.tickMs = nowMs;
-    if (state.step !== undefined) {
+    const elapsedMs = nowMs - state.lastTickMs;
+    state.lastTickMs = nowMs;
+    if (state.step === undefined) {
+      this.#watchIdleHold(state, elapsedMs);
+    } else {
       state.runningMs += elapsedMs;
-      const { request, queuedMs } = state.step;
-      const stepMs = nowMs - Math.max(queuedMs, state.sinceMs);
-      if (!this.#isLeaderIn(state.term) && stepMs > deposedGraceMs) {
-        this.rollBackHeld(notLeader);
-        return;
-      }
-      // The CPU time and memory of the previous COMMIT are not this transaction's.
-      const reason =
-        state.step === state.holder || this.#committingIndex !== undefined
-          ? checkWallTime(state.runningMs, request.limit)
-          : state.watchdog.check(this.#writer.usage(), state.runningMs, request.limit);
-      if (reason === undefined) return;
-      // The limit covers all steps: the one that happens to cross it may be a harmless one.
-      const isMainCost = stepMs > state.runningMs / 2;
-      if (isMainCost) this.#blockIfExpensive(request, reason);
-      this.rollBackHeld(reason);
+      this.#watchStep(state, state.step, nowMs);
+    }
+  }
+
+  #watchStep(state: Holding, step: PendingWrite, nowMs: number): void {
+    const { request, queuedMs } = step;
+    // BEGIN has waited in the queue, which is not running time.
+    const stepMs = nowMs - Math.max(queuedMs, state.sinceMs);
+    if (!this.#isLeaderIn(state.term) && stepMs > deposedGraceMs) {
+      this.rollBackHeld(notLeader);
       return;
     }
+    // The writer may still be at the previous COMMIT, whose CPU time and memory must not count
+    // against this transaction.
+    const mayBeAtEarlierWork = step === state.holder || this.#committingIndex !== undefined;
+    const reason = mayBeAtEarlierWork
+      ? checkWallTime(state.runningMs, request.limit)
+      : state.watchdog.check(this.#writer.usage(), state.runningMs, request.limit);
+    if (reason === undefined) return;
+    // The limit covers all steps, so the one that crosses it may be harmless. Blocking that SQL
+    // would fail the user's other transactions too.
+    const isMainCost = stepMs > state.runningMs / 2;
+    if (isMainCost) this.#blockIfExpensive(request, reason);
+    this.rollBackHeld(reason);
+  }
+
+  /** A client's pause between two steps harms only requests that wait, so it counts only then. */
+  #watchIdleHold(state: Holding, elapsedMs: number): void {
     if (this.#queue.size > 0 || this.#barriers.length > 0) state.blockingMs += elapsedMs;
     const { blockMsMax } = this.#options;
     if (state.blockingMs <= blockMsMax) return;
@@ -695,7 +770,13 @@ export class Sequencer {
     step?.respond(reason);
   }
 
-  /** A batch or step that is executing ends when the writer replies, or in `tick`. */
+  /**
+   * After a loss of leadership, rolls the open transaction back and refuses the waiting requests.
+   * The new leader may replace its entries, so a later commit index says nothing about them.
+   *
+   * SQL that is running could only be stopped by a kill. It is left until the writer replies, or
+   * until `tick` finds that `deposedGraceMs` has passed.
+   */
   #checkLeadership(): void {
     const state = this.#state;
     if (state.kind === 'replicating' && !this.#isLeaderIn(state.term)) this.#rollBack();
@@ -719,6 +800,7 @@ export class Sequencer {
   #follow(): void {
     this.#state = following;
     this.#queue.endTurn(this.#now());
+    // Entries that were committed while the transaction was open have not been passed on yet.
     if (this.#commitIndex > 0) this.#writer.applyThrough(this.#commitIndex);
     this.#options.wake();
   }
@@ -730,7 +812,7 @@ export class Sequencer {
 
 /** A request with the data of its entry. */
 interface ExecutedWrite {
-  readonly write: QueuedWrite;
+  readonly write: PendingWrite;
   readonly data: Uint8Array;
   readonly outcome: Outcome | undefined;
 }

@@ -40,7 +40,7 @@ import type { ConfigurationStore } from './configuration-store.ts';
 import type { RaftDriver } from './raft-driver.ts';
 import {
   type Batch,
-  type Execution,
+  type SequencedResult,
   type SequencedWriter,
   Sequencer,
   type StepDone,
@@ -50,7 +50,10 @@ const tickMs = 10;
 const seedBytes = 16;
 /** One system call per seed would cost more than a small write. */
 const seedsPerDraw = 256;
-/** A spare writer is started once a request runs this long. Most leaders never need one. */
+/**
+ * Once a request runs this long it may have to be killed, so a spare writer is started to shorten
+ * the outage. Most leaders never need one, and it would only take their memory.
+ */
 const spareAfterMs = 250;
 /** All steps of a held transaction share one ticket. */
 const heldTicket = Number.MAX_SAFE_INTEGER;
@@ -85,7 +88,10 @@ export interface WritePathOptions {
   readonly log: Pick<Logger, 'info' | 'warn'>;
 }
 
-/** The node's own record of the held transaction, from which it builds the entry. */
+/**
+ * The node's own record of the held transaction. The entry is built from this and not from
+ * the writer's report, so that a hijacked writer cannot add or change a statement.
+ */
 interface HeldTransaction {
   readonly begin: HeldBegin;
   /** The commands of the steps that did more than read. */
@@ -104,11 +110,16 @@ export class WritePath implements SequencedWriter {
   readonly #options: WritePathOptions;
   #seeds: Uint8Array = new Uint8Array(0);
   #held: HeldTransaction | undefined;
+  /** When the writer was last sent work, in monotonic time. */
   #sentMs = 0;
-  /** That of the first writer, which had run no SQL, and whose fingerprint the peers have. */
+  /**
+   * The ID of the SQLite build, for new entries. It is taken from the first writer only: that had
+   * run no SQL and so could not be hijacked, and its fingerprint is the one that the peers have.
+   */
   #engine = '';
+  /** Runs only while requests are pending, so that an idle node sleeps. */
   #timer: NodeJS.Timeout | undefined;
-  #waking = false;
+  #isWakeScheduled = false;
   #stopped = false;
 
   constructor(options: WritePathOptions) {
@@ -163,7 +174,7 @@ export class WritePath implements SequencedWriter {
     );
   }
 
-  /** Resolves the time limit of a write. */
+  /** Converts a write to a request for the sequencer, with the time limit that applies to it. */
   requestOf(write: SubmittedWrite): WriteRequest {
     const { user, requestId, command, render, deadlineMs, long } = write;
     return { user, requestId, command, render, deadlineMs, long, limit: this.#limitOf(write) };
@@ -181,7 +192,7 @@ export class WritePath implements SequencedWriter {
     this.feed.committed(index);
   }
 
-  execute(batch: Batch, done: (executions: readonly Execution[]) => void): void {
+  execute(batch: Batch, done: (results: readonly SequencedResult[]) => void): void {
     const { term, firstIndex, firstTicket } = batch;
     const timeMs = this.#options.clock.wallMs();
     const requests = batch.requests.map(({ command, render }, offset) => ({
@@ -195,16 +206,16 @@ export class WritePath implements SequencedWriter {
     const writer = this.#writerForCall();
     const clusterTimeMs = this.feed.clusterClock.nowMs();
     const call = writer.calls.execute({ term, firstIndex, requests, digestsRows, clusterTimeMs });
-    onResult(call, (results) => {
+    onResult(call, (reported) => {
       const elapsedMs = this.#elapsedMs(this.#sentMs);
-      const executions = results.map((result, offset) => {
+      const results = reported.map((result, offset) => {
         const request = requests[offset];
         invariant(request !== undefined, 'the channel checks the number of results');
         const { seed, command } = request;
         const inputs = { timeMs, clusterTimeMs, seed, engine: this.#engine, command };
-        return executionFrom(result, elapsedMs, inputs, digestsRows);
+        return sequencedResultFrom(result, elapsedMs, inputs, digestsRows);
       });
-      reportExecutions(writer, executions, done);
+      reportResults(writer, results, done);
     });
   }
 
@@ -222,6 +233,8 @@ export class WritePath implements SequencedWriter {
     };
     this.#held = { begin, steps: [], stepBytes: 0, sinceMs: this.#options.clock.monotonicMs() };
     this.#writerForCall().notify.beginHeld(begin);
+    // BEGIN has no result, and the writer serves calls in order, so waiting for a reply would only
+    // keep the writer reserved for longer. The sequencer expects `done` after this call returns.
     queueMicrotask(() => done({ kind: 'outcome', index: 0, outcome: noResults }));
   }
 
@@ -236,14 +249,21 @@ export class WritePath implements SequencedWriter {
     };
     onResult(writer.calls.stepHeld(step), (result) => {
       if (result.kind === 'ran' && !result.onlyReads) {
-        // A copy, which does not retain the chunk that the command came in.
+        // The command is a view of a larger chunk from the pipe. Without a copy, that whole chunk
+        // would stay in memory until the transaction ends.
         held.steps.push(Buffer.from(command));
         held.stepBytes += command.length;
       }
-      if (held.stepBytes > payloadBytesMax) writer.reject('a result for too large a transaction');
-      else if (result.kind === 'stale') done(staleReply(result.schemaIndex));
-      else if (result.kind === 'refused') done(refusalFrom(result), refusalFrom(result));
-      else {
+      if (held.stepBytes > payloadBytesMax) {
+        // An honest writer refuses the step that exceeds the limit.
+        writer.reject('a result for too large a transaction');
+      } else if (result.kind === 'stale') {
+        done(staleReply(result.schemaIndex));
+      } else if (result.kind === 'refused') {
+        // The writer has rolled back, so this is also why the transaction is lost.
+        const refusal = refusalFrom(result);
+        done(refusal, refusal);
+      } else {
         const { json, schemaPrefix, rolledBack, costs } = result;
         const outcome = { kind: 'results', json, error: '', microseconds: 0, costs } as const;
         const lost = rolledBack ? rolledBackBySqlite : undefined;
@@ -253,7 +273,7 @@ export class WritePath implements SequencedWriter {
   }
 
   /** The command has no statements: it carries the idempotency key of the commit. */
-  finish(batch: Batch, done: (executions: readonly Execution[]) => void): void {
+  finish(batch: Batch, done: (results: readonly SequencedResult[]) => void): void {
     const [request] = batch.requests;
     invariant(request !== undefined, 'a batch must not be empty');
     const { idempotency, requestId } = decodeCommand(request.command);
@@ -268,8 +288,8 @@ export class WritePath implements SequencedWriter {
       const command = encodeCommand(transactionCommandOf(begin, steps, commit));
       const inputs = { timeMs, clusterTimeMs, seed: begin.seed, engine: this.#engine, command };
       const elapsedMs = this.#elapsedMs(sinceMs);
-      const execution = executionFrom(result, elapsedMs, inputs, begin.digestsRows === true);
-      reportExecutions(writer, [execution], done);
+      const finished = sequencedResultFrom(result, elapsedMs, inputs, begin.digestsRows === true);
+      reportResults(writer, [finished], done);
     });
   }
 
@@ -287,7 +307,8 @@ export class WritePath implements SequencedWriter {
     this.kills.set(code, (this.kills.get(code) ?? 0) + 1);
     log.warn({ user, requestId, code, reason: message }, 'a running write was stopped');
     supervisor.current?.abandon();
-    // A writer that is blocked in disk I/O may not exit when it is killed.
+    // This code means that only wall time ran out, so the disk may hang. A writer that is blocked
+    // in disk I/O may not exit when it is killed, and then no other event would reveal that.
     if (code === 'not_ready') this.#probeDatabase();
   }
 
@@ -326,7 +347,8 @@ export class WritePath implements SequencedWriter {
    * log. This appends an empty entry: if that is not applied, the stall check transfers leadership.
    */
   #probeDatabase(): void {
-    // Deferred, because the sequencer may be between checking the log and proposing.
+    // The sequencer may be the caller, and may have just checked that the log ends where its batch
+    // begins. An entry that was appended now would shift the batch's indexes unnoticed.
     queueMicrotask(() => {
       this.#options.raft.proposeBarrier();
       this.#wake();
@@ -345,10 +367,10 @@ export class WritePath implements SequencedWriter {
 
   /** Runs after the current I/O callback, so that requests that arrive together form one batch. */
   #wake(): void {
-    if (this.#waking) return;
-    this.#waking = true;
+    if (this.#isWakeScheduled) return;
+    this.#isWakeScheduled = true;
     queueMicrotask(() => {
-      this.#waking = false;
+      this.#isWakeScheduled = false;
       if (this.#stopped) return;
       this.sequencer.advance();
       this.#options.driver.drain();
@@ -375,16 +397,24 @@ const staleReply = (schemaIndex: number): WriteReply => ({
   outcome: { kind: 'schema-changed', schemaIndex },
 });
 
-/** Entries stay in the node's cache, and must not retain a buffer pool that others share. */
+/**
+ * Entries stay in Raft's cache for long. In Node's shared buffer pool, each would keep unrelated
+ * buffers in memory with it.
+ */
 const allocateEntry = slabAllocator();
 
-/** @param elapsedMs bounds the time that the user is charged, and that followers allow */
-const executionFrom = (
+/**
+ * Builds a request's entry, or its reply if it gets none, from what the writer reports.
+ *
+ * @param elapsedMs the node's own measurement, which caps the times that the writer reports. A
+ *   hijacked writer could otherwise put a user in debt, or have followers excuse any stall.
+ */
+const sequencedResultFrom = (
   result: ReportedResult & { readonly wallMs?: number },
   elapsedMs: number,
   inputs: EntryInputs,
   digestsRows: boolean,
-): Execution => {
+): SequencedResult => {
   const wallMs = Math.min(result.wallMs ?? 0, elapsedMs);
   if (result.kind === 'executed') {
     const { execution: found } = result.findings;
@@ -398,25 +428,31 @@ const executionFrom = (
   return { kind: 'unlogged', reply, wallMs };
 };
 
-/** An entry that fits no frame would stop replication. An honest writer refuses its request. */
-const reportExecutions = (
+/**
+ * Calls `done`, unless an entry is too large for a message to the followers, and so would stop
+ * replication for good. An honest writer refuses such a request, so this one is killed.
+ */
+const reportResults = (
   writer: WriterProcess,
-  executions: readonly Execution[],
-  done: (executions: readonly Execution[]) => void,
+  results: readonly SequencedResult[],
+  done: (results: readonly SequencedResult[]) => void,
 ): void => {
-  if (executions.some((one) => one.kind === 'entry' && one.data.length > entryBytesMax))
-    writer.reject('findings that are too large for an entry');
-  else done(executions);
+  const isTooLarge = results.some((one) => one.kind === 'entry' && one.data.length > entryBytesMax);
+  if (isTooLarge) writer.reject('findings that are too large for an entry');
+  else done(results);
 };
 
-/** Includes the values, so that a killed write can be resent for a smaller range of rows. */
+/**
+ * Identifies SQL that is blocked after a kill. It leaves out the request's ID, which differs in
+ * each retry. It includes the values, so that the SQL can be resent for a smaller range of rows.
+ */
 const fingerprintOf = ({ command }: WriteRequest): string => {
   const hash = createHash('sha256');
   try {
     const { encodedStatements, transaction, changesSchema, user } = decodeCommandHeader(command);
     hash.update(JSON.stringify([transaction, changesSchema, user])).update(encodedStatements);
   } catch {
-    // A step of a load, or maintenance.
+    // A step of a load and maintenance are not encoded as a Command, so all their bytes count.
     hash.update(command);
   }
   return hash.digest('base64');

@@ -11,7 +11,7 @@ import type {
   CommittedEntry,
   ExecutedRequest,
   RequestResult,
-  WriteRequest,
+  TicketedRequest,
   Writer,
 } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
@@ -177,7 +177,7 @@ export const requestOf = (
   index: number,
   statements: readonly TestStatement[],
   options: CommandOptions = {},
-): WriteRequest => {
+): TicketedRequest => {
   const command: Command = {
     ...statementTableOf(statements),
     transaction: options.transaction ?? false,

@@ -1,13 +1,13 @@
 // Scheduling, debt and blocked SQL in the write queue, and the watchdog's limits.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { FairQueue, type QueuedWrite } from '#replication/fair-queue.ts';
+import { FairQueue, type PendingWrite } from '#replication/fair-queue.ts';
 import { Watchdog } from '#workers/writer/watchdog.ts';
 
 const limit = { ms: 5000, name: 'db.writeTimeoutMs' };
 
 /** The name represents the SQL, and its first letter is the user. */
-const write = (name: string, queuedMs = 0): QueuedWrite => ({
+const write = (name: string, queuedMs = 0): PendingWrite => ({
   request: {
     user: name.charAt(0),
     requestId: name,
@@ -150,7 +150,7 @@ test('CPU time and memory are blamed on the statement, wall time alone on the ma
 test('DOS-41 users who fill the write queue leave space for the writes of another', () => {
   const queue = queueOf();
   const command = new Uint8Array(8 * 1024 * 1024);
-  const large = (name: string): QueuedWrite => {
+  const large = (name: string): PendingWrite => {
     const queued = write(name);
     return { ...queued, request: { ...queued.request, command } };
   };

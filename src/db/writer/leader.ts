@@ -38,9 +38,9 @@ import type {
   RequestResult,
   StaleRequest,
   StepResult,
+  TicketedRequest,
   Timed,
   WriteBatch,
-  WriteRequest,
 } from './writer.ts';
 
 /** A batch takes no further request after this long, or beyond this many bytes of entries. */
@@ -189,7 +189,7 @@ export class Leader {
   }
 
   #executeRequest(
-    request: WriteRequest,
+    request: TicketedRequest,
     entry: EntryId,
     batch: WriteBatch,
   ): ExecutedRequest | StaleRequest | RefusedRequest | typeof postponed {

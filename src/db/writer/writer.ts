@@ -31,7 +31,7 @@ export type AppliedBatch = Message<typeof results.batch>;
 export type BlockedEntry = Message<typeof results.blocked>;
 
 /** A request that is not in the log yet. */
-export interface WriteRequest {
+export interface TicketedRequest {
   /** A positive number that the marker file holds while this request executes. */
   readonly ticket: number;
   /** Milliseconds since 1970: the value of 'now'. */
@@ -55,7 +55,7 @@ export interface WriteBatch extends Timed {
   readonly term: number;
   /** The index of the first entry: the applied index plus one. */
   readonly firstIndex: number;
-  readonly requests: readonly WriteRequest[];
+  readonly requests: readonly TicketedRequest[];
   /** A member has another SQLite build, so the entries get a digest of their rows. */
   readonly digestsRows?: boolean;
 }

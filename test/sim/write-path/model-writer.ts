@@ -8,7 +8,7 @@ import type { Entry, LogIndex } from '#raft/types.ts';
 import { ClusterClock } from '#replication/cluster-clock.ts';
 import {
   type Batch,
-  type Execution,
+  type SequencedResult,
   type SequencedWriter,
   Sequencer,
   type StepDone,
@@ -176,13 +176,13 @@ export class ModelWriter implements SequencedWriter {
     this.#applyFromLog();
   }
 
-  execute(batch: Batch, done: (executions: readonly Execution[]) => void): void {
+  execute(batch: Batch, done: (executions: readonly SequencedResult[]) => void): void {
     if (this.#isTransferPlanned) this.#fail('begins a batch during a transfer');
     this.#noteStart('earlyBatches');
     this.#call((process) => {
       const transaction = this.#begin(process);
       if (batch.firstIndex !== this.appliedIndex + 1) this.#fail('executes ahead of its database');
-      const executions: Execution[] = [];
+      const executions: SequencedResult[] = [];
       for (const [at, request] of batch.requests.entries()) {
         this.#marker = batch.firstTicket + at;
         const execution = this.#executeOne(transaction, batch, decodeCommand(request.command));
@@ -214,7 +214,7 @@ export class ModelWriter implements SequencedWriter {
     });
   }
 
-  finish(batch: Batch, done: (executions: readonly Execution[]) => void): void {
+  finish(batch: Batch, done: (executions: readonly SequencedResult[]) => void): void {
     // Checking deferred keys can take long enough for two elections.
     if (this.#world.random.chance(0.25)) this.#extraDelayMs = 90;
     this.#call(() => {
@@ -286,7 +286,11 @@ export class ModelWriter implements SequencedWriter {
     };
   }
 
-  #executeOne(transaction: Transaction, batch: Batch, command: Command): Execution | undefined {
+  #executeOne(
+    transaction: Transaction,
+    batch: Batch,
+    command: Command,
+  ): SequencedResult | undefined {
     const executed = this.#executeOrHang(transaction.state, command);
     if (executed === undefined) return undefined;
     const { result, state } = executed;

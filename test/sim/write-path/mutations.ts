@@ -21,8 +21,8 @@ export const sequencerMutations: Readonly<Record<string, readonly [string, strin
   ],
   'returning an SQL error without logging it': [
     'else finished.push(',
-    `else if (Buffer.from(execution.outcome.json).includes('!')) {
-      write.respond({ kind: 'outcome', index: 0, outcome: execution.outcome });
+    `else if (Buffer.from(result.outcome.json).includes('!')) {
+      write.respond({ kind: 'outcome', index: 0, outcome: result.outcome });
     } else finished.push(`,
   ],
   'responding before COMMIT': [

@@ -62,15 +62,18 @@ export interface Holder {
   readonly apiServer: number;
 }
 
-const heldIdPattern = /^([a-z0-9][a-z0-9-]{0,62})\.(\d{1,9})\.[\w-]{22}$/;
+const routedIdPattern = /^([a-z0-9][a-z0-9-]{0,62})\.(\d{1,9})\.[\w-]{22}$/;
 
-/** An ID for something that one API server holds, such as a read-only transaction. */
-export const newHeldId = ({ node, apiServer }: Holder, random: Pick<Random, 'bytes'>): string =>
+/**
+ * An ID for something that exists in one API server only, such as a read-only transaction. It names
+ * that server, so that any node can route a request there.
+ */
+export const newRoutedId = ({ node, apiServer }: Holder, random: Pick<Random, 'bytes'>): string =>
   `${node}.${apiServer}.${Buffer.from(random.bytes(16)).toString('base64url')}`;
 
-/** Where requests with this ID must go. Undefined unless it is from {@link newHeldId}. */
+/** Where requests with this ID must go. Undefined unless it is from {@link newRoutedId}. */
 export const holderOf = (id: string): Holder | undefined => {
-  const match = heldIdPattern.exec(id);
+  const match = routedIdPattern.exec(id);
   return match === null ? undefined : { node: match[1] ?? '', apiServer: Number(match[2]) };
 };
 

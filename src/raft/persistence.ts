@@ -7,7 +7,7 @@ import type { Ready } from './ready.ts';
 import { type HardState, indexAfter, indexZero, type LogIndex, type Term } from './types.ts';
 
 /** State for the driver to write, in this order, with one sync. */
-export type Batch = Pick<Ready, 'sequence' | 'snapshot' | 'truncateFrom' | 'entries' | 'hardState'>;
+export type UnwrittenBatch = Pick<Ready, 'sequence' | 'snapshot' | 'truncateFrom' | 'entries' | 'hardState'>;
 
 interface PendingBatch {
   readonly sequence: number;
@@ -34,7 +34,7 @@ export interface Persistence {
   /** Whether there is state that has not yet been passed to the driver for writing. */
   hasUnwrittenState(log: LogView, hardState: HardState): boolean;
   /** Returns all unwritten state as the next batch. */
-  take(log: LogView, hardState: HardState): Batch;
+  take(log: LogView, hardState: HardState): UnwrittenBatch;
   /** Marks the batches up to `sequence` as durable. */
   markDurable(sequence: number): void;
 }
@@ -122,7 +122,7 @@ export const createPersistence = (lastIndex: LogIndex, initialState: HardState):
       const hasChanged =
         !sameVote(hardState, submittedState) || hardState.commitIndex > submittedState.commitIndex;
       sequence += 1;
-      const batch: Batch = {
+      const batch: UnwrittenBatch = {
         sequence,
         snapshot,
         truncateFrom,

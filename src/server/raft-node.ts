@@ -48,7 +48,7 @@ import { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { ProcessMetrics } from '#telemetry/process-metrics.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { Transactions } from '#transactions/transactions.ts';
+import { LeaderTransactions } from '#transactions/transactions.ts';
 import type { OpenWriter } from '#workers/writer/writer-main.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { Maintenance } from './maintenance.ts';
@@ -161,7 +161,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   opened.defer(() => writes.stop());
   const { sequencer, feed } = writes;
   feed.on('error', onFatal);
-  const transactions = new Transactions(writes, random);
+  const transactions = new LeaderTransactions(writes, random);
   const { electionMs } = config.raft;
   const contact = new LeaderContact({ raft, driver, feed, nowMs: machineMs, electionMs });
   const rounds = new ReadRounds(raft, driver);

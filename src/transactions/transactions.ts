@@ -32,7 +32,7 @@ export type TransactionAction<Step = TransactionStep> = Step extends unknown
   : never;
 
 /** `json` holds the elements of `results`. `open` is false after `OR ROLLBACK`. */
-export interface Ran {
+export interface RanReply {
   readonly kind: 'ran';
   readonly json: Uint8Array;
   readonly open: boolean;
@@ -48,7 +48,7 @@ export type TransactionReply =
       readonly idleMs: number;
       readonly totalMs: number;
       /** Absent unless the step's first statements ran. */
-      readonly first?: Ran;
+      readonly first?: RanReply;
     }
   /** `prefix` is the SQL that the authorizer has to replay on the committed schema. */
   | {
@@ -57,7 +57,7 @@ export type TransactionReply =
       readonly prefix: readonly string[];
       readonly foreignKeys: boolean | undefined;
     }
-  | Ran
+  | RanReply
   | { readonly kind: 'committed'; readonly index: number }
   | { readonly kind: 'rolled-back' }
   /** Empty unless a stream was resumed. */
@@ -108,7 +108,7 @@ const userChanged = refused('transaction_ended', 'the permissions of its user ch
 const isAuthorizedFor = ({ prefix, foreignKeys }: OpenTransaction, step: StepOf<'run'>): boolean =>
   step.revision !== undefined || (prefix.length === 0 && foreignKeys === step.foreignKeys);
 
-export class Transactions {
+export class LeaderTransactions {
   /** The number of transactions finished on this node, by result. */
   readonly resultCounts = { committed: 0, rolled_back: 0, killed: 0, expired: 0, lost: 0 };
   /** For how long each user's finished transactions held the writer between their steps. */
@@ -355,7 +355,7 @@ export class Transactions {
   }
 }
 
-const resultLabelOf = (reason: WriteRefusal): keyof Transactions['resultCounts'] => {
+const resultLabelOf = (reason: WriteRefusal): keyof LeaderTransactions['resultCounts'] => {
   if (reason === clientRollback) return 'rolled_back';
   if (reason.code === 'timeout') return 'expired';
   return reason.code === 'statement_too_expensive' || reason.code === 'killed' ? 'killed' : 'lost';

@@ -22,7 +22,7 @@ import { atOnce } from '#protocol/sliced.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import { sumStatistics } from '#telemetry/statement-statistics.ts';
-import { Transactions } from '#transactions/transactions.ts';
+import { LeaderTransactions } from '#transactions/transactions.ts';
 import { captureSettings } from '../db/support.ts';
 import { openLocalWrites } from './local-writes.ts';
 
@@ -87,7 +87,7 @@ export class LocalBackend implements Backend {
   readonly #snapshots = new Set<string>();
   #schemaChanges = 0;
   #snapshotIndex = 0;
-  #transactions: Transactions;
+  #transactions: LeaderTransactions;
   readonly #local: ReturnType<typeof openLocalWrites>;
 
   constructor(
@@ -103,7 +103,7 @@ export class LocalBackend implements Backend {
     this.#readers = new ReaderConnections({ dataDirectory, ...effects });
     this.#applied = this.#writer.state;
     this.#local = openLocalWrites(this.#writer, (batch) => this.#onApplied(batch));
-    this.#transactions = new Transactions(this.#local.writes, cryptoRandom);
+    this.#transactions = new LeaderTransactions(this.#local.writes, cryptoRandom);
   }
 
   get view(): NodeView {
@@ -137,7 +137,7 @@ export class LocalBackend implements Backend {
 
   /** Leaves only what the database knows of transactions, as another leader would have. */
   forgetTransactions(): void {
-    this.#transactions = new Transactions(this.#local.writes, cryptoRandom);
+    this.#transactions = new LeaderTransactions(this.#local.writes, cryptoRandom);
   }
 
   viewAgeMs(): number {

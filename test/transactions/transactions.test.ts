@@ -8,7 +8,7 @@ import { openLocalWrites } from '#test/http/local-writes.ts';
 import {
   type TransactionAction,
   type TransactionReply,
-  Transactions,
+  LeaderTransactions,
 } from '#transactions/transactions.ts';
 
 test('each step restarts the idle timeout, and its expiry undoes the transaction', async (t) => {
@@ -17,7 +17,7 @@ test('each step restarts the idle timeout, and its expiry undoes the transaction
   executeJson(writer, ['CREATE TABLE t(a UNIQUE)']);
   const { writes, close } = openLocalWrites(writer, () => undefined);
   t.after(close);
-  const transactions = new Transactions(writes, cryptoRandom);
+  const transactions = new LeaderTransactions(writes, cryptoRandom);
   const send = (action: TransactionAction) =>
     new Promise<TransactionReply>((resolve) => {
       transactions.transact({ ...action, user: 'ada', requestId: 'r', deadlineMs: 1000 }, resolve);
@@ -52,7 +52,7 @@ test("DOS-41 a user learns why its transaction ended, however many another user'
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const { writes, close } = openLocalWrites(writerIn(t, temporaryDirectory(t)), () => undefined);
   t.after(close);
-  const transactions = new Transactions(writes, cryptoRandom);
+  const transactions = new LeaderTransactions(writes, cryptoRandom);
   const send = (user: string, action: TransactionAction) =>
     new Promise<TransactionReply>((resolve) => {
       transactions.transact({ ...action, user, requestId: 'r', deadlineMs: 60_000 }, resolve);

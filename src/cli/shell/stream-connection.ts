@@ -2,7 +2,7 @@
 // savepoint that begins a transaction, and pragmas that outlive a lost transaction.
 import { type ApiClient, workTimeoutMs } from '#cli/client/api-client.ts';
 import { CodedError } from '#errors.ts';
-import { firstKeyword, noOperation, type Sql, splitSql } from '#http/hrana/sql-text.ts';
+import { firstKeyword, noOperation, type ClassifiedSql, splitSql } from '#http/hrana/sql-text.ts';
 import { atOnce } from '#protocol/sliced.ts';
 import { quoteName } from '#sql/names.ts';
 import { nameOf, tokensOf } from '#sql/tokenizer.ts';
@@ -149,7 +149,7 @@ export class StreamConnection implements ShellConnection {
   }
 
   /** As in SQLite, SAVEPOINT outside a transaction begins one, and its RELEASE commits. */
-  async #runSavepoint(sql: Sql, options: RunOptions): Promise<ShellResult> {
+  async #runSavepoint(sql: ClassifiedSql, options: RunOptions): Promise<ShellResult> {
     const verb = firstKeyword(sql);
     const name = nameOf(sql.text, tokensOf(sql.text).at(-1)) ?? '';
     const beginsTransaction = this.transaction === 'none';

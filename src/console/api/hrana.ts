@@ -64,7 +64,7 @@ async function* entriesOf({ body }: Response): AsyncGenerator<readonly CursorEnt
 }
 
 /** Like a connection to SQLite: a transaction or a pragma lasts until it is closed. */
-export class Stream {
+export class ClientStream {
   #baton: string | null = null;
 
   /**
@@ -137,7 +137,7 @@ export const runSql = async (
   signal?: AbortSignal,
   parameters = 0,
 ): Promise<Outcome> => {
-  const stream = new Stream();
+  const stream = new ClientStream();
   try {
     return await stream.run(sql, signal, parameters);
   } finally {

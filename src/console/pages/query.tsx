@@ -2,7 +2,7 @@
 
 import type { EditorView } from '@codemirror/view';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { type Outcome, runOwnQuery, Stream } from '#console/api/hrana.ts';
+import { type Outcome, runOwnQuery, ClientStream } from '#console/api/hrana.ts';
 import { listedTables, may } from '#console/api/session.ts';
 import { quoteName, storageClassOf, textOf } from '#console/sql/values.ts';
 import { Button, Empty, Notice, Panel, Spinner } from '#console/widgets/basics.tsx';
@@ -47,7 +47,7 @@ const runScript = async (
   signal: AbortSignal,
   onProgress: (done: number) => void,
 ): Promise<Run> => {
-  const stream = new Stream();
+  const stream = new ClientStream();
   const results: Result[] = [];
   for (const sql of statements) {
     const startMs = performance.now();

@@ -11,7 +11,7 @@ import {
   type ReadRequest,
 } from './sqlite-reader.ts';
 
-/** A chunk of results. `snapshot` is set for as long as its connection is held. */
+/** A chunk of results. `snapshot` is set for as long as its connection is set aside. */
 export type ReadChunk = ReadReply & { readonly snapshot?: string };
 
 /** Opening a connection takes several milliseconds, so this many unused ones are kept. */
@@ -25,7 +25,7 @@ export class ReaderConnections {
   readonly #first: Reader;
   /** In order of preference. */
   readonly #free: Reader[];
-  readonly #held = new Map<string, Reader>();
+  readonly #bySnapshot = new Map<string, Reader>();
   /** False once a request has changed the state of a connection. The process must then end. */
   isIntact = true;
 
@@ -43,12 +43,12 @@ export class ReaderConnections {
   }
 
   get holdsSnapshots(): boolean {
-    return this.#held.size > 0;
+    return this.#bySnapshot.size > 0;
   }
 
   /** The connection of a snapshot, or without an id a free one. Undefined if it has ended. */
   find(snapshot: string | undefined): Reader | undefined {
-    return snapshot === undefined ? this.free : this.#held.get(snapshot);
+    return snapshot === undefined ? this.free : this.#bySnapshot.get(snapshot);
   }
 
   /** Starts a read, in `snapshot` if that is given. Undefined if the snapshot has ended. */
@@ -59,15 +59,15 @@ export class ReaderConnections {
 
   /** Continues the read in a snapshot. Undefined if that has ended. */
   readMore(snapshot: string): ReadChunk | undefined {
-    const reader = this.#held.get(snapshot);
+    const reader = this.#bySnapshot.get(snapshot);
     return reader && this.#settle(reader, reader.readMore(), snapshot);
   }
 
   /** Ends a snapshot, unless it has ended already. */
   release(snapshot: string): void {
-    const reader = this.#held.get(snapshot);
+    const reader = this.#bySnapshot.get(snapshot);
     if (reader === undefined) return;
-    this.#held.delete(snapshot);
+    this.#bySnapshot.delete(snapshot);
     reader.release();
     if (reader === this.#first) this.#free.unshift(reader);
     else if (this.#free.length < freeMax) this.#free.push(reader);
@@ -76,22 +76,22 @@ export class ReaderConnections {
 
   emptyCaches(): void {
     for (const reader of this.#free) reader.emptyCaches();
-    for (const reader of this.#held.values()) reader.emptyCaches();
+    for (const reader of this.#bySnapshot.values()) reader.emptyCaches();
   }
 
   close(): void {
-    for (const reader of [...this.#free, ...this.#held.values()]) reader.close();
+    for (const reader of [...this.#free, ...this.#bySnapshot.values()]) reader.close();
   }
 
   #settle(reader: Reader, reply: ReadReply, snapshot: string | undefined): ReadChunk {
     this.isIntact &&= reader.isIntact();
-    if (!reader.isHeld) {
+    if (!reader.keepsSnapshot) {
       if (snapshot !== undefined) this.release(snapshot);
       return reply;
     }
     if (snapshot === undefined) this.#free.shift();
     const id = snapshot ?? randomUUID();
-    this.#held.set(id, reader);
+    this.#bySnapshot.set(id, reader);
     return { ...reply, snapshot: id };
   }
 }

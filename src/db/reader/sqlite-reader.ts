@@ -174,7 +174,7 @@ export class Reader {
   readonly #texts: TextCache;
   #checkedPreparations = -1;
   #isSharing = false;
-  /** Open between calls while it is held, or shared with the next read. */
+  /** Open between calls while `keepsSnapshot` is true, or if shared with the next read. */
   #snapshot: Snapshot | undefined;
   #isInTransaction = false;
   /** Yields the remaining chunks of the last read, and returns the final one. */
@@ -233,7 +233,7 @@ export class Reader {
       const isShared = this.#isSharing && !hasPrepared && endedMs - snapshot.sinceMs < sharedMsMax;
       // Some errors end the transaction. A later read must not continue it with newer rows.
       if (!this.#connection.engine.inTransaction) this.release();
-      else if (!isShared) this.#endUnlessHeld();
+      else if (!isShared) this.#endUnlessKept();
       const { appliedIndex, schemaIndex } = snapshot;
       const microseconds = Math.round((endedMs - startedMs) * 1000);
       const { costs } = this.#meter;
@@ -245,7 +245,7 @@ export class Reader {
   }
 
   /** Whether a transaction or an unfinished read keeps the snapshot. Some errors end it. */
-  get isHeld(): boolean {
+  get keepsSnapshot(): boolean {
     return this.#isInTransaction || this.#unfinishedRead !== undefined;
   }
 
@@ -253,7 +253,7 @@ export class Reader {
   release(): void {
     this.#discardRead();
     this.#isInTransaction = false;
-    this.#endUnlessHeld();
+    this.#endUnlessKept();
   }
 
   /**
@@ -266,7 +266,7 @@ export class Reader {
       work();
     } finally {
       this.#isSharing = false;
-      this.#endUnlessHeld();
+      this.#endUnlessKept();
     }
   }
 
@@ -481,7 +481,7 @@ export class Reader {
     try {
       return work(this.#snapshot ?? this.#begin());
     } finally {
-      this.#endUnlessHeld();
+      this.#endUnlessKept();
     }
   }
 
@@ -496,8 +496,8 @@ export class Reader {
     return this.#snapshot;
   }
 
-  #endUnlessHeld(): void {
-    if (this.isHeld) return;
+  #endUnlessKept(): void {
+    if (this.keepsSnapshot) return;
     this.#snapshot = undefined;
     this.#connection.end();
   }

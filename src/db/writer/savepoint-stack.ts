@@ -1,7 +1,7 @@
 // The savepoints of one session. The user's BEGIN and SAVEPOINT, an atomic request or step, and a
 // write that may have to be undone each get one of SQLite's, inside the writer's transaction.
 import { SchemaPrefix } from './schema-prefix.ts';
-import type { Transactions } from './transactions.ts';
+import type { TransactionControl } from './transactions.ts';
 
 /** A point to roll back to. */
 export interface Level {
@@ -31,7 +31,7 @@ interface AtomicStart {
 export class SavepointStack {
   /** The session adds to it, and each rollback shortens it. */
   readonly prefix = new SchemaPrefix();
-  readonly #transactions: Transactions;
+  readonly #transactions: TransactionControl;
   readonly #saveState: () => () => void;
   readonly #outer: Level | undefined;
   /** The user's transaction and savepoints, outermost first. */
@@ -40,7 +40,7 @@ export class SavepointStack {
   /** How many savepoints SQLite has open for this session. */
   #depth = 0;
 
-  constructor(transactions: Transactions, { hasOuter, saveState }: SavepointStackOptions) {
+  constructor(transactions: TransactionControl, { hasOuter, saveState }: SavepointStackOptions) {
     this.#transactions = transactions;
     this.#saveState = saveState;
     this.#outer = hasOuter ? this.open() : undefined;

@@ -23,7 +23,7 @@ import { foreignKeyError, KeyChecker, keysConflict } from './key-checker.ts';
 import { isRead, type ParsedCommand, type SingleStatement } from './parsed-command.ts';
 import { type Level, SavepointStack } from './savepoint-stack.ts';
 import type { StatementOutcome, StatementRunner } from './statement-runner.ts';
-import type { Transactions } from './transactions.ts';
+import type { TransactionControl } from './transactions.ts';
 
 /** The failures that an entry records, by statement number. */
 export type Failures = Map<number, Omit<RecordedFailure, 'statement'>>;
@@ -123,7 +123,7 @@ export class Session {
   /** The outcome of each statement. */
   readonly chain = new OutcomeChain();
   readonly #runner: StatementRunner;
-  readonly #transactions: Transactions;
+  readonly #transactions: TransactionControl;
   readonly #options: SessionOptions;
   readonly #isInteractive: boolean;
   readonly #savepoints: SavepointStack;
@@ -133,7 +133,7 @@ export class Session {
   #schemaTouched = false;
 
   /** Starts within the writer's open transaction. */
-  constructor(runner: StatementRunner, transactions: Transactions, options: SessionOptions) {
+  constructor(runner: StatementRunner, transactions: TransactionControl, options: SessionOptions) {
     this.#runner = runner;
     this.#transactions = transactions;
     this.#options = options;

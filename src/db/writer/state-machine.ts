@@ -54,7 +54,7 @@ import {
   type SessionResult,
 } from './session.ts';
 import { StatementRunner } from './statement-runner.ts';
-import { Transactions } from './transactions.ts';
+import { TransactionControl } from './transactions.ts';
 import { vacuumGeneration } from './vacuum.ts';
 import type { AppliedBatch, BlockedEntry, CommittedEntry } from './writer.ts';
 
@@ -103,7 +103,7 @@ const shortOutcomeBytes = 16 * 1024;
 /** The state machine of one database file. Unless noted, methods throw MachineError. */
 export class StateMachine {
   readonly options: StateMachineOptions;
-  readonly transactions: Transactions;
+  readonly transactions: TransactionControl;
   readonly runner: StatementRunner;
   readonly idempotency: IdempotencyStore;
   readonly loads: LoadStore;
@@ -130,7 +130,7 @@ export class StateMachine {
 
   constructor(options: StateMachineOptions) {
     const { engine, store, functions, limits, nowMs } = options;
-    const transactions = new Transactions(engine);
+    const transactions = new TransactionControl(engine);
     this.options = options;
     this.transactions = transactions;
     this.runner = new StatementRunner({ engine, transactions, functions, limits, nowMs });

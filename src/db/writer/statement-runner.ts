@@ -59,7 +59,7 @@ import { ForeignKeys } from './foreign-keys.ts';
 import type { ParsedCommand, SingleStatement } from './parsed-command.ts';
 import { RowDigest } from './row-digest.ts';
 import { alterColumn, editSchema } from './schema-edit.ts';
-import type { Transactions } from './transactions.ts';
+import type { TransactionControl } from './transactions.ts';
 
 /** The outcome of a statement. */
 export interface StatementOutcome {
@@ -78,7 +78,7 @@ export interface StatementOutcome {
 
 export interface RunnerDependencies {
   readonly engine: Engine;
-  readonly transactions: Transactions;
+  readonly transactions: TransactionControl;
   readonly functions: DeterministicFunctions;
   readonly limits: ResultLimits;
   readonly nowMs: () => number;
@@ -93,7 +93,7 @@ export class StatementRunner {
   /** The result of total_changes(), which the session keeps. SQLite's differs between nodes. */
   totalChanges = 0;
   readonly #engine: Engine;
-  readonly #transactions: Transactions;
+  readonly #transactions: TransactionControl;
   readonly #functions: DeterministicFunctions;
   readonly #limits: ResultLimits;
   #bytesLeft = 0;

@@ -51,7 +51,7 @@ class Savepoint {
 const cachedDepthMax = 32;
 
 /** Transaction control of one connection. */
-export class Transactions {
+export class TransactionControl {
   /** Surrounds one statement. */
   readonly statement: Savepoint;
   readonly #nested: Savepoint[] = [];

@@ -11,13 +11,13 @@ import { parseMessage } from '#json/schema.ts';
 import { isTransactionId } from '#protocol/command.ts';
 import { batonTokenLengthMax, holderOf } from '#protocol/forward.ts';
 import { pragmaRuleOf } from '#sql/pragmas.ts';
-import type { Counters } from './counters.ts';
+import type { StreamCounters } from './counters.ts';
 
 /** All the state of a stream that has neither a transaction nor stored SQL. */
 export interface IdleState {
   /** The request-scoped pragmas that are on. */
   readonly pragmas: readonly string[];
-  readonly counters: Counters;
+  readonly counters: StreamCounters;
 }
 
 const unsigned = Type.String({ pattern: '^\\d{1,19}$' });

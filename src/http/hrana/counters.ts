@@ -6,16 +6,16 @@ import { Pace, type Sliced } from '#protocol/sliced.ts';
 import { keywordOf, tokenFrom } from '#sql/tokenizer.ts';
 import { Failure } from './messages.ts';
 import type { Output } from './results.ts';
-import { firstKeyword, itemsOfToken, joinStatements, type Sql, tokensIn } from './sql-text.ts';
+import { firstKeyword, itemsOfToken, joinStatements, type ClassifiedSql, tokensIn } from './sql-text.ts';
 
 /** Decimal integers. */
-export interface Counters {
+export interface StreamCounters {
   readonly rowid: string;
   readonly changes: string;
   readonly total: string;
 }
 
-export const initialCounters: Counters = { rowid: '0', changes: '0', total: '0' };
+export const initialCounters: StreamCounters = { rowid: '0', changes: '0', total: '0' };
 
 /** Excludes DDL: a call in a trigger, view or default is evaluated later. */
 const dataVerbs = new Set(['SELECT', 'VALUES', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
@@ -31,12 +31,12 @@ const replacedCall =
  * @param counters with the `total` from before the connection, which counts its own changes
  * @param isAlone no other statement shares the connection, so changes() is replaced too
  */
-export function* withCounters(sql: Sql, counters: Counters, isAlone: boolean): Sliced<string> {
+export function* withCounters(sql: ClassifiedSql, counters: StreamCounters, isAlone: boolean): Sliced<string> {
   const { text, parts } = sql;
   if (!mentionsCounter.test(text)) return text;
   const pace = new Pace();
   if (parts !== undefined) {
-    const replaced: Sql[] = [];
+    const replaced: ClassifiedSql[] = [];
     for (const part of parts) {
       replaced.push({ ...part, text: yield* withCounters(part, counters, false) });
       if (pace.isDue(part.text.length)) yield;
@@ -74,7 +74,7 @@ export function* withCounters(sql: Sql, counters: Counters, isAlone: boolean): S
 export const withOriginalColumnNames = (cols: string): string => cols.replace(replacedCall, '$1$2');
 
 /** The counters after a statement has run. */
-export const countersAfter = (before: Counters, sql: Sql, result: Output): Counters => {
+export const countersAfter = (before: StreamCounters, sql: ClassifiedSql, result: Output): StreamCounters => {
   const isScript = sql.parts !== undefined;
   if (sql.kind !== 'write' || !(isScript || dataVerbs.has(firstKeyword(sql)))) return before;
   const isFailure = result instanceof Failure;

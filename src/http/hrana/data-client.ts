@@ -23,13 +23,13 @@ import { refused, type WriteRefusal } from '#protocol/write-request.ts';
 import { Failure } from './messages.ts';
 
 /** `error` concerns the request as a whole, and is usually empty. */
-export type CallReply =
+export type DataReply =
   | {
       readonly kind: 'results';
       readonly json: Buffer;
       readonly error: string;
       /** Set if `json` is a chunk of a large result. See `RestOfResult`. */
-      readonly rest?: { next(): Promise<CallReply>; close(): void };
+      readonly rest?: { next(): Promise<DataReply>; close(): void };
     }
   | WriteRefusal;
 
@@ -161,7 +161,7 @@ export class DataClient {
   }
 
   /** @param hasUserLevel a read outside a transaction, whose level is in the user's rules */
-  send(request: DataRequest, hasUserLevel = false): Promise<CallReply> {
+  send(request: DataRequest, hasUserLevel = false): Promise<DataReply> {
     const { data } = this.#request.server.services;
     return this.#replyOf(data.run(this.#caller, request, this.#options(hasUserLevel)));
   }
@@ -189,7 +189,7 @@ export class DataClient {
     };
   }
 
-  async #replyOf(result: Promise<DataResult>): Promise<CallReply> {
+  async #replyOf(result: Promise<DataResult>): Promise<DataReply> {
     const releasedBytes = Math.min(this.#spentBytes, this.#reservedBytes);
     this.charge.release(releasedBytes);
     this.#reservedBytes -= releasedBytes;

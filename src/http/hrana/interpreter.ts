@@ -16,12 +16,12 @@ import {
   type Condition,
   Failure,
   type HranaStatement,
-  type Result,
+  type JsonOrFailure,
   type SqlSource,
   type StreamRequest,
 } from './messages.ts';
-import { emptyResult, isLast, type Output, renderEntries, renderResult } from './results.ts';
-import { joinStatements, noOperation, parameterNames, type Sql, splitSql } from './sql-text.ts';
+import { emptyOutput, isLast, type Output, renderEntries, renderResult } from './results.ts';
+import { joinStatements, noOperation, parameterNames, type ClassifiedSql, splitSql } from './sql-text.ts';
 import type { BoundSql, PendingStep, Series, Stream } from './stream.ts';
 
 /** What a transport puts around the response to a request. */
@@ -78,8 +78,8 @@ export class Interpreter {
   readonly #stream: Stream;
   readonly #client: DataClient;
   /** A stored text can be used many times, and is tokenized once. */
-  readonly #parsed = new Map<string, readonly Sql[]>();
-  #parameters: Map<Sql, readonly (string | null)[]> | undefined;
+  readonly #parsed = new Map<string, readonly ClassifiedSql[]>();
+  #parameters: Map<ClassifiedSql, readonly (string | null)[]> | undefined;
   #statementCount = 0;
   #sqlCharacters = 0;
   /** Set once the request has exceeded a limit on its size. */
@@ -162,7 +162,7 @@ export class Interpreter {
    * Yields the fields of the response that follow `type`, each with a leading comma. A failure
    * comes last, and voids the fields before it.
    */
-  run(request: StreamRequest, closesNext: boolean): Series<Result> {
+  run(request: StreamRequest, closesNext: boolean): Series<JsonOrFailure> {
     const closed = request.type === 'close' ? undefined : this.#stream.closedError;
     if (closed !== undefined) return [closed];
     if (request.type === 'execute') return this.#runExecute(request.statement, closesNext);
@@ -174,13 +174,13 @@ export class Interpreter {
   async *#runBatchRequest(
     batch: readonly BatchStep[],
     closesNext: boolean,
-  ): AsyncGenerator<Result> {
+  ): AsyncGenerator<JsonOrFailure> {
     const steps = await this.#client.inSlices(this.#bindBatch(batch, closesNext));
     if (steps instanceof Failure) yield steps;
     else yield* batchField(steps.length, this.#runBatch(steps));
   }
 
-  async *#runExecute(source: HranaStatement, closesNext: boolean): AsyncGenerator<Result> {
+  async *#runExecute(source: HranaStatement, closesNext: boolean): AsyncGenerator<JsonOrFailure> {
     const statement = await this.#client.inSlices(this.#bind(source));
     if (statement instanceof Failure) return yield statement;
     if (closesNext && disablesForeignKeys(statement.sql)) return yield foreignKeysOffIneffective;
@@ -198,7 +198,7 @@ export class Interpreter {
   async #runWithoutRows(
     request: Exclude<StreamRequest, { readonly type: 'execute' | 'batch' | 'close' }>,
     closesNext: boolean,
-  ): Promise<Result> {
+  ): Promise<JsonOrFailure> {
     const stream = this.#stream;
     switch (request.type) {
       case 'sequence':
@@ -268,7 +268,7 @@ export class Interpreter {
       if (transaction === undefined) continue;
       const isRolledBack = outcomes.length > first + 1 && outcomes.at(-1) === 'error';
       while (outcomes.length < first + transaction.steps.length) outcomes.push(undefined);
-      if (isRolledBack) yield [outcomes.length, emptyResult];
+      if (isRolledBack) yield [outcomes.length, emptyOutput];
       outcomes.push(isRolledBack ? 'ok' : undefined);
     }
   }
@@ -343,7 +343,7 @@ export class Interpreter {
     return undefined;
   }
 
-  *#parse(source: SqlSource): Sliced<readonly Sql[] | Failure> {
+  *#parse(source: SqlSource): Sliced<readonly ClassifiedSql[] | Failure> {
     if (this.#tooLarge !== undefined) return this.#tooLarge;
     const text = typeof source === 'string' ? source : this.#stream.storedSql(source);
     if (text instanceof Failure) return text;
@@ -362,7 +362,7 @@ export class Interpreter {
     return this.#tooLarge ?? statements;
   }
 
-  *#parametersOf(sql: Sql): Sliced<readonly (string | null)[]> {
+  *#parametersOf(sql: ClassifiedSql): Sliced<readonly (string | null)[]> {
     this.#parameters ??= new Map();
     const names = this.#parameters.get(sql) ?? (yield* parameterNames(sql));
     this.#parameters.set(sql, names);
@@ -417,20 +417,20 @@ const lastSqlBeforeClose = (requests: readonly StreamRequest[]): number => {
   );
 };
 
-const onlyStatementOf = (statements: readonly Sql[] | Failure): Sql | Failure => {
+const onlyStatementOf = (statements: readonly ClassifiedSql[] | Failure): ClassifiedSql | Failure => {
   if (statements instanceof Failure) return statements;
   return statements.length > 1 ? manyStatements : (statements[0] ?? noOperation);
 };
 
-const disablesForeignKeys = (sql: Sql | undefined): boolean =>
+const disablesForeignKeys = (sql: ClassifiedSql | undefined): boolean =>
   sql?.kind === 'setting' && sql.name === 'foreign_keys' && sql.isOn === false;
 
-const sqlOf = (step: BoundStep | undefined): Sql | undefined =>
+const sqlOf = (step: BoundStep | undefined): ClassifiedSql | undefined =>
   step === undefined || step.statement instanceof Failure ? undefined : step.statement.sql;
 
 /** A write and the ordinary statements after it become one text, and so one log entry. */
-const withWritesJoined = (statements: readonly Sql[]): readonly Sql[] => {
-  const groups: Sql[][] = [];
+const withWritesJoined = (statements: readonly ClassifiedSql[]): readonly ClassifiedSql[] => {
+  const groups: ClassifiedSql[][] = [];
   for (const sql of statements) {
     const last = groups.at(-1);
     if (last?.[0]?.kind === 'write' && (sql.kind === 'write' || sql.kind === 'read'))
@@ -445,9 +445,9 @@ const withWritesJoined = (statements: readonly Sql[]): readonly Sql[] => {
  * tables, and does not hold the writer. An entry has one foreign key setting, so that pragma may
  * only precede or follow the writes. Undefined if the script has another shape.
  */
-const withScriptJoined = (statements: readonly Sql[]): readonly Sql[] | undefined => {
-  const hasEffect = ({ kind }: Sql): boolean => kind !== 'read' && kind !== 'setting';
-  const needsStream = (sql: Sql): boolean =>
+const withScriptJoined = (statements: readonly ClassifiedSql[]): readonly ClassifiedSql[] | undefined => {
+  const hasEffect = ({ kind }: ClassifiedSql): boolean => kind !== 'read' && kind !== 'setting';
+  const needsStream = (sql: ClassifiedSql): boolean =>
     sql.kind === 'malformed' ||
     (sql.kind === 'begin' && sql.readOnly) ||
     (sql.kind === 'setting' && sql.name === 'foreign_keys');
@@ -508,7 +508,7 @@ const requiresSuccessOf = (step: number, condition: Condition | undefined): bool
   return requiresSuccessOf(step, first) && others.every(requiresTransaction);
 };
 
-const resultField = (result: Result): Result =>
+const resultField = (result: JsonOrFailure): JsonOrFailure =>
   result instanceof Failure ? result : `,"result":${result}`;
 
 /**
@@ -518,7 +518,7 @@ const resultField = (result: Result): Result =>
 async function* batchField(
   stepCount: number,
   outputs: AsyncIterable<StepOutput>,
-): AsyncGenerator<Result> {
+): AsyncGenerator<JsonOrFailure> {
   const errors = Array<string>(stepCount).fill('null');
   let interruption: Failure | undefined;
   let begunSteps = 0;

@@ -58,7 +58,7 @@ export const requestFailure = ({ code, message }: { code: ErrorCode; message: st
   new Failure(code === 'unauthenticated' ? 'UNAUTHORIZED' : code.toUpperCase(), message);
 
 /** Members of a response as JSON text, or an error. */
-export type Result = string | Failure;
+export type JsonOrFailure = string | Failure;
 
 /** Clients send null for an absent field, or omit it. */
 const optional = <Schema extends Type.TSchema & { readonly type: string }>(schema: Schema) =>

@@ -12,7 +12,7 @@ export interface Counts {
 }
 
 /** The result of a statement, or a part of a large one, which ends after a row. */
-export interface StatementResult {
+export interface ResultPart {
   /** A JSON array. Only the first part has it. */
   readonly cols: string | undefined;
   /** The elements of `rows`, as JSON. A later part begins with the comma before its first row. */
@@ -22,10 +22,10 @@ export interface StatementResult {
 }
 
 /** A statement yields its result in any number of parts. An error can follow any but the last. */
-export type Output = StatementResult | Failure;
+export type Output = ResultPart | Failure;
 
 /** The result of a statement that returns no rows and changes none. */
-export const emptyResult: StatementResult = {
+export const emptyOutput: ResultPart = {
   cols: '[]',
   rows: '',
   counts: { affected_row_count: 0, last_insert_rowid: null },
@@ -88,7 +88,7 @@ const countMembers = ({ affected_row_count: changes, last_insert_rowid: rowid }:
   `"affected_row_count":${changes},"last_insert_rowid":${JSON.stringify(rowid)}`;
 
 /** The texts of all parts of a result form a StmtResult. */
-export const renderResult = ({ cols, rows, counts }: StatementResult): string => {
+export const renderResult = ({ cols, rows, counts }: ResultPart): string => {
   const head = cols === undefined ? '' : colsKey + cols + rowsKey;
   return counts === undefined ? head + rows : `${head}${rows}],${countMembers(counts)}}`;
 };

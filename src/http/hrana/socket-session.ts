@@ -21,7 +21,7 @@ import { dependsOnClose, Interpreter } from './interpreter.ts';
 import {
   type BatchStep,
   Failure,
-  type Result,
+  type JsonOrFailure,
   requestFailure,
   requestFrom,
   type StreamRequest,
@@ -120,7 +120,7 @@ class SocketSession {
   #dispatched: Promise<void> = Promise.resolve();
   #undispatched = 0;
   /** Streams that hold the writer, as far as they know, and have no request to serve. */
-  readonly #idleHolders = new Set<OpenStream>();
+  readonly #idleTransactions = new Set<OpenStream>();
   #requestCount = 0;
 
   constructor(socket: WebSocket, request: FastifyRequest) {
@@ -130,7 +130,7 @@ class SocketSession {
       onMessage: (message, charge) => this.#receive(message, charge),
       // Other streams may wait for the holder, whose next request is behind theirs. The memory
       // account bounds them, and refuses them before it is full (waiting-writes.ts).
-      needsInput: () => this.#idleHolders.size > 0 && this.#undispatched === 0,
+      needsInput: () => this.#idleTransactions.size > 0 && this.#undispatched === 0,
       onCheck: () => this.#check(),
       onClose: () => this.#onClose(),
     });
@@ -265,7 +265,7 @@ class SocketSession {
     }
   }
 
-  #openStream({ client }: Incoming, id: number): Result {
+  #openStream({ client }: Incoming, id: number): JsonOrFailure {
     if (this.#streams.has(id)) return this.#violation(`The stream id ${id} is in use`);
     if (this.#request.server.services.listener.phase === 'closing') return shuttingDown;
     if (!this.#state.keep(requestOverheadBytes)) return tooMuchState;
@@ -301,7 +301,7 @@ class SocketSession {
     await this.#answer(incoming, '', failure);
   }
 
-  #storeSql(id: number, text: string): Result {
+  #storeSql(id: number, text: string): JsonOrFailure {
     if (this.#storedTexts.has(id)) return this.#violation(`The SQL id ${id} is in use`);
     if (!this.#state.keep(storedBytesOf(text))) return tooMuchState;
     this.#storedTexts.set(id, text);
@@ -407,7 +407,7 @@ class SocketSession {
     open.nextRequest = Promise.withResolvers();
     const { promise } = open.nextRequest;
     open.unanswered += 1;
-    this.#idleHolders.delete(open);
+    this.#idleTransactions.delete(open);
     open.queue = open.queue.then(async () => {
       try {
         await work(promise);
@@ -415,13 +415,13 @@ class SocketSession {
         this.#socket.fail(error);
       }
       open.unanswered -= 1;
-      if (open.unanswered === 0 && open.stream.holdsWriter) this.#idleHolders.add(open);
+      if (open.unanswered === 0 && open.stream.holdsWriter) this.#idleTransactions.add(open);
     });
     return open.queue;
   }
 
   /** Sends a failure, or the fields of a response that follow its `type`. */
-  #answer({ id }: Incoming, type: string, result: Result): Promise<void> {
+  #answer({ id }: Incoming, type: string, result: JsonOrFailure): Promise<void> {
     return this.#socket.send([
       result instanceof Failure
         ? JSON.stringify({ type: 'response_error', request_id: id, error: result })

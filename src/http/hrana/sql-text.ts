@@ -9,10 +9,10 @@ import { endsStatement } from '#sql/statement-text.ts';
 import { keywordOf, type Token, tokenFrom } from '#sql/tokenizer.ts';
 
 /** One statement, by what a stream does with it. */
-export type Sql = {
+export type ClassifiedSql = {
   readonly text: string;
   /** The statements of a text that `joinStatements` built. */
-  readonly parts?: readonly Sql[];
+  readonly parts?: readonly ClassifiedSql[];
 } & (
   | { readonly kind: 'read' | 'write' | 'savepoint' | 'commit' | 'rollback' | 'malformed' }
   | { readonly kind: 'begin'; readonly readOnly: boolean }
@@ -21,7 +21,7 @@ export type Sql = {
 );
 
 /** Does nothing, and has an empty result. */
-export const noOperation: Sql = { kind: 'read', text: ';' };
+export const noOperation: ClassifiedSql = { kind: 'read', text: ';' };
 
 /** Tokens kept of one statement. A bulk INSERT has millions, which say nothing about its kind. */
 const tokensMax = 20_000;
@@ -32,10 +32,10 @@ const tokenLengthMax = 256;
 const commonVerb = /^\s*(?:(select)|insert|update|delete)\s/i;
 
 /** Splits a text into its statements. It stops after one more than `statementsMax`. */
-export function* splitSql(text: string): Sliced<readonly Sql[]> {
+export function* splitSql(text: string): Sliced<readonly ClassifiedSql[]> {
   const common = text.includes(';') ? null : commonVerb.exec(text);
   if (common !== null) return [{ kind: common[1] === undefined ? 'write' : 'read', text }];
-  const statements: Sql[] = [];
+  const statements: ClassifiedSql[] = [];
   let tokens: Token[] = [];
   const pace = new Pace();
   for (const token of tokensIn(text)) {
@@ -53,20 +53,20 @@ export function* splitSql(text: string): Sliced<readonly Sql[]> {
 }
 
 /** Makes one write of several statements, which then share a log entry and a connection. */
-export const joinStatements = (parts: readonly Sql[]): Sql => ({
+export const joinStatements = (parts: readonly ClassifiedSql[]): ClassifiedSql => ({
   kind: 'write',
   text: parts.map(({ text }) => text).join(';\n'),
   parts,
 });
 
 /** The first keyword of a statement, in upper case. */
-export const firstKeyword = ({ text }: Sql): string => keywordOf(text, tokenFrom(text, 0));
+export const firstKeyword = ({ text }: ClassifiedSql): string => keywordOf(text, tokenFrom(text, 0));
 
 /** The names of the parameters, as sqlite3_bind_parameter_name() returns them. */
 export function* parameterNames({
   text,
   kind: statementKind,
-}: Sql): Sliced<readonly (string | null)[]> {
+}: ClassifiedSql): Sliced<readonly (string | null)[]> {
   if (statementKind !== 'read' && statementKind !== 'write') return [];
   // The authorizer refuses sparser numbering, which would only cost memory here.
   const numberMax = Math.min(text.length + 256, parametersMax);
@@ -100,7 +100,7 @@ export function* tokensIn(text: string): Generator<Token> {
   }
 }
 
-const classifyStatement = (script: string, scriptTokens: readonly Token[]): Sql => {
+const classifyStatement = (script: string, scriptTokens: readonly Token[]): ClassifiedSql => {
   const offset = scriptTokens[0]?.start ?? 0;
   const text = script.slice(offset, scriptTokens.at(-1)?.end);
   const tokens = scriptTokens.map(({ kind, start, end }) => ({
@@ -125,7 +125,7 @@ const beginSyntax =
   /^BEGIN(?: DEFERRED| IMMEDIATE| EXCLUSIVE| READONLY)?(?: TRANSACTION(?: \S*)?)?$/;
 const endSyntax = /^(?:COMMIT|END|ROLLBACK)(?: TRANSACTION(?: \S*)?)?$/;
 
-const transactionControlOf = (text: string, tokens: readonly Token[]): Sql => {
+const transactionControlOf = (text: string, tokens: readonly Token[]): ClassifiedSql => {
   const keywords = tokens.map((token) => keywordOf(text, token));
   const [verb] = keywords;
   if (

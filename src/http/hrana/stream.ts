@@ -15,8 +15,8 @@ import { unreachable } from '#invariant.ts';
 import { type Awaitable, andThen } from '#io/awaitable.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { firstStepBytesMax } from '#limits.ts';
-import type { Sql as SentSql, Statement, Value } from '#protocol/command.ts';
-import { type BatonClaim, firstBatonToken, holderOf, newHeldId } from '#protocol/forward.ts';
+import type { Sql, Statement, Value } from '#protocol/command.ts';
+import { type BatonClaim, firstBatonToken, holderOf, newRoutedId } from '#protocol/forward.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
 import type { WriteRefusal } from '#protocol/write-request.ts';
 import {
@@ -27,20 +27,20 @@ import {
   initialPragmas,
 } from './batons.ts';
 import {
-  type Counters,
+  type StreamCounters,
   countersAfter,
   initialCounters,
   withCounters,
   withOriginalColumnNames,
 } from './counters.ts';
-import { type CallReply, type DataClient, failureOf } from './data-client.ts';
-import { Failure, type Result } from './messages.ts';
-import { decodeOutputs, emptyResult, type Output } from './results.ts';
-import { firstKeyword, noOperation, type Sql } from './sql-text.ts';
+import { type DataReply, type DataClient, failureOf } from './data-client.ts';
+import { Failure, type JsonOrFailure } from './messages.ts';
+import { decodeOutputs, emptyOutput, type Output } from './results.ts';
+import { firstKeyword, noOperation, type ClassifiedSql } from './sql-text.ts';
 
 /** A statement with the values of its parameters, by position. */
 export interface BoundSql {
-  readonly sql: Sql;
+  readonly sql: ClassifiedSql;
   readonly args: readonly Value[];
 }
 
@@ -92,12 +92,12 @@ type TransactionLimits = Omit<TransactionStatus, 'state'>;
 /** The part of a read that one reply holds. */
 interface Chunk {
   readonly outputs: readonly Output[];
-  readonly rest?: Extract<CallReply, { readonly kind: 'results' }>['rest'];
+  readonly rest?: Extract<DataReply, { readonly kind: 'results' }>['rest'];
 }
 
 /** A step of a batch that has yet to run. */
 export interface PendingStep {
-  readonly sql: Sql;
+  readonly sql: ClassifiedSql;
   readonly isConditional: boolean;
 }
 
@@ -120,7 +120,7 @@ const commitRetryMs = 200;
 const commitRetryMsMax = 20_000;
 
 const sqlError = (message: string): Failure => new Failure('SQLITE_ERROR', message);
-const syntaxError = (sql: Sql): Failure => sqlError(`syntax error in ${firstKeyword(sql)}`);
+const syntaxError = (sql: ClassifiedSql): Failure => sqlError(`syntax error in ${firstKeyword(sql)}`);
 const readOnlyViolation = new Failure('SQLITE_READONLY', 'attempt to write a readonly database');
 const foreignKeyViolation = new Failure('SQLITE_CONSTRAINT', 'FOREIGN KEY constraint failed');
 const databaseLocked = new Failure('SQLITE_BUSY', 'database is locked');
@@ -150,7 +150,7 @@ export class Stream {
   readonly #storedTexts: Map<number, string>;
   /** The request-scoped pragmas that are on. */
   #pragmas: readonly string[];
-  #counters: Counters;
+  #counters: StreamCounters;
   #state: State;
   #isClosed = false;
   /** Set until the leader is known to have accepted the baton. */
@@ -293,7 +293,7 @@ export class Stream {
   #newKey(): string {
     const id = this.#transaction?.id;
     const holder = id === undefined ? this.#client.localHolder : holderOf(id);
-    return holder === undefined ? randomUUID() : newHeldId(holder, cryptoRandom);
+    return holder === undefined ? randomUUID() : newRoutedId(holder, cryptoRandom);
   }
 
   /** Rolls back an open transaction. */
@@ -384,8 +384,8 @@ export class Stream {
     const { json, error } = reply;
     const newline = json.indexOf('\n');
     this.#enterTransaction(newline < 0 ? json : json.subarray(0, newline), false);
-    if (newline < 0) return [emptyResult];
-    return [emptyResult, await this.#outputOfStep(first.sql, json.subarray(newline + 1), error)];
+    if (newline < 0) return [emptyOutput];
+    return [emptyOutput, await this.#outputOfStep(first.sql, json.subarray(newline + 1), error)];
   }
 
   /** Runs a statement, unless that is for a reader to do. */
@@ -409,7 +409,7 @@ export class Stream {
         return holdsWriter ? this.#runStep(statement) : undefined;
       case 'savepoint':
         if (this.isAutocommit) return bareSavepoint;
-        return holdsWriter ? this.#runStep(statement) : emptyResult;
+        return holdsWriter ? this.#runStep(statement) : emptyOutput;
       case 'write':
         if (this.isAutocommit) return this.#write([statement], false).then(onlyOutputOf);
         return holdsWriter ? this.#runStep(statement) : readOnlyViolation;
@@ -432,7 +432,7 @@ export class Stream {
     if (this.closedError !== undefined) return yield this.closedError;
     if (statements.some(({ sql }) => sql.kind === 'write'))
       return yield* isReadOnly ? [readOnlyViolation] : await this.#writeAtomically(statements);
-    yield emptyResult;
+    yield emptyOutput;
     try {
       for await (const output of this.#read(statements, isReadOnly)) {
         yield output;
@@ -441,26 +441,26 @@ export class Stream {
     } finally {
       this.#endTransaction();
     }
-    yield emptyResult;
+    yield emptyOutput;
   }
 
   async #writeAtomically(statements: readonly BoundSql[]): Promise<readonly Output[]> {
     const results = await this.#write(statements, true);
     // The writer discards the results when a deferred key fails the commit.
     if (results === foreignKeyViolation)
-      return [emptyResult, ...statements.map(() => emptyResult), results];
+      return [emptyOutput, ...statements.map(() => emptyOutput), results];
     if (results instanceof Failure) return [results];
     // A statement whose rows cannot be delivered has succeeded, and so has the commit.
     const failedIndex = results.findIndex(
       (result) => result instanceof Failure && result.code !== tooLarge.code,
     );
     return failedIndex < 0
-      ? [emptyResult, ...results, emptyResult]
-      : [emptyResult, ...results.slice(0, failedIndex + 1)];
+      ? [emptyOutput, ...results, emptyOutput]
+      : [emptyOutput, ...results.slice(0, failedIndex + 1)];
   }
 
   /** Returns a DescribeResult. */
-  async describe(sql: Sql, parameters: readonly (string | null)[]): Promise<Result> {
+  async describe(sql: ClassifiedSql, parameters: readonly (string | null)[]): Promise<JsonOrFailure> {
     const cols = await this.#columnsOf(sql);
     if (cols instanceof Failure) return cols;
     const json = JSON.stringify({
@@ -472,7 +472,7 @@ export class Stream {
     return this.#client.reserve(json.length) ? json : tooLarge;
   }
 
-  async #columnsOf(sql: Sql): Promise<readonly unknown[] | Failure> {
+  async #columnsOf(sql: ClassifiedSql): Promise<readonly unknown[] | Failure> {
     const reads = sql.kind === 'read' || (sql.kind === 'setting' && sql.isOn === undefined);
     if (sql.kind === 'malformed') return syntaxError(sql);
     if (!reads && sql.kind !== 'write') return [];
@@ -506,7 +506,7 @@ export class Stream {
     if (denial !== undefined) return denial;
     const others = this.#pragmas.filter((other) => other !== name);
     this.#pragmas = isOn ? [...others, name] : others;
-    return emptyResult;
+    return emptyOutput;
   }
 
   /** Every log entry starts with default pragmas, so the stream's own have to precede its SQL. */
@@ -516,7 +516,7 @@ export class Stream {
   }
 
   /** Returns the text to send, and records a pragma that is set inside a transaction. */
-  #translateSetting(sql: Extract<Sql, { readonly kind: 'setting' }>): string {
+  #translateSetting(sql: Extract<ClassifiedSql, { readonly kind: 'setting' }>): string {
     const { name, isOn } = sql;
     if (isOn === undefined) return `SELECT ${Number(this.#pragmas.includes(name))} AS ${name}`;
     // As in SQLite, this one does nothing inside a transaction.
@@ -526,11 +526,11 @@ export class Stream {
   }
 
   /** @param isAlone see `withCounters` */
-  *#translateAll(bound: readonly BoundSql[], isAlone: boolean): Sliced<SentSql> {
+  *#translateAll(bound: readonly BoundSql[], isAlone: boolean): Sliced<Sql> {
     const { rowid, changes, total } = this.#counters;
     const counters = { rowid, changes, total: this.#transaction?.totalBefore ?? total };
     // A batch can name one large stored text many times.
-    const indexes = new Map<Sql, number>();
+    const indexes = new Map<ClassifiedSql, number>();
     const table = new TextTable();
     const statements: Statement[] = [];
     const pace = new Pace();
@@ -565,7 +565,7 @@ export class Stream {
   /**
    * Keeps the reply out of `#read`, which may stay suspended and must hold only what is charged.
    */
-  async #chunkOf(call: Promise<CallReply>): Promise<Chunk> {
+  async #chunkOf(call: Promise<DataReply>): Promise<Chunk> {
     const reply = await call;
     if (reply.kind === 'refused') return { outputs: [this.#handleReadRefusal(reply)] };
     const { json, error, rest } = reply;
@@ -611,7 +611,7 @@ export class Stream {
     return this.#outputOfStep(statement.sql, reply.json, reply.error);
   }
 
-  async #outputOfStep(sql: Sql, json: Buffer, error: string): Promise<Output> {
+  async #outputOfStep(sql: ClassifiedSql, json: Buffer, error: string): Promise<Output> {
     const output = onlyOutputOf(await this.#outputsOf(json, sql.kind === 'write'));
     this.#counters = countersAfter(this.#counters, sql, output);
     if (error !== '') this.#endTransaction({ kind: 'failed', reason: rolledBack });
@@ -651,9 +651,9 @@ export class Stream {
     if (reply.kind === 'refused') return this.#abort(beginFailure(reply));
     this.#enterTransaction(reply.json, isReadOnly);
     const pragmas = this.#pragmaStatements();
-    if (isReadOnly || pragmas.length === 0) return emptyResult;
+    if (isReadOnly || pragmas.length === 0) return emptyOutput;
     const pragmaReply = await this.#send('transaction-run', pragmas);
-    return pragmaReply.kind === 'refused' ? this.#abort(transactionLost(pragmaReply)) : emptyResult;
+    return pragmaReply.kind === 'refused' ? this.#abort(transactionLost(pragmaReply)) : emptyOutput;
   }
 
   #enterTransaction(opened: Buffer, isReadOnly: boolean): void {
@@ -679,11 +679,11 @@ export class Stream {
       return reply.message.endsWith(foreignKeyViolation.message) ? foreignKeyViolation : failure;
     }
     this.#endTransaction();
-    return emptyResult;
+    return emptyOutput;
   }
 
   /** A commit may be repeated. Refusals other than `transaction_ended` concern only the repeat. */
-  async #retryCommit(): Promise<CallReply | undefined> {
+  async #retryCommit(): Promise<DataReply | undefined> {
     const untilMs = performance.now() + commitRetryMsMax;
     const claim = this.#claim && { ...this.#claim, repeatsCommit: true };
     while (performance.now() < untilMs && !this.#client.isDisconnected) {
@@ -704,7 +704,7 @@ export class Stream {
       await this.checkBaton();
     }
     this.#endTransaction();
-    return emptyResult;
+    return emptyOutput;
   }
 
   #endTransaction(next = autocommit): void {
@@ -746,7 +746,7 @@ export class Stream {
   async #sendControl(
     kind: 'transaction-commit' | 'transaction-rollback' | 'transaction-claim',
     claim = this.#claim,
-  ): Promise<CallReply> {
+  ): Promise<DataReply> {
     const reply = await this.#client.send({
       kind,
       transactionId: this.#transaction?.id ?? '',
@@ -760,12 +760,12 @@ export class Stream {
     kind: SqlRequest['kind'],
     bound: readonly BoundSql[],
     { atomic = false, hasUserLevel = false, isAlone = bound.length === 1 } = {},
-  ): Promise<CallReply> {
+  ): Promise<DataReply> {
     const translation = this.#client.inSlices(this.#translateAll(bound, isAlone));
     return andThen(translation, (sql) => this.#sendSql(kind, sql, atomic, hasUserLevel));
   }
 
-  #sendSql(kind: SqlRequest['kind'], sql: SentSql, transaction: boolean, hasUserLevel: boolean) {
+  #sendSql(kind: SqlRequest['kind'], sql: Sql, transaction: boolean, hasUserLevel: boolean) {
     const { texts, statements } = sql;
     const transactionId = this.#transaction?.id;
     const foreignKeys = this.#foreignKeysOverride;
@@ -775,7 +775,7 @@ export class Stream {
       : this.#sendWithClaim(request);
   }
 
-  async #sendWithClaim(request: SqlRequest): Promise<CallReply> {
+  async #sendWithClaim(request: SqlRequest): Promise<DataReply> {
     const reply = await this.#client.send({ ...request, claim: this.#claim });
     if (reply.kind === 'results') this.#claim = undefined;
     // A refusal may be due to the baton, or may have come before the leader saw that.
@@ -785,7 +785,7 @@ export class Stream {
 }
 
 const onlyOutputOf = (results: readonly Output[] | Failure): Output =>
-  results instanceof Failure ? results : (results[0] ?? emptyResult);
+  results instanceof Failure ? results : (results[0] ?? emptyOutput);
 
 const mayGoWithBegin = ({ sql, args }: BoundSql): boolean => {
   if (sql.kind !== 'read' && sql.kind !== 'write' && sql.kind !== 'savepoint') return false;

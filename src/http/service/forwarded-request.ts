@@ -63,8 +63,8 @@ export const requestOf = (message: ForwardRequest): DataRequest | undefined => {
   const request = unflatten(message);
   // The node admits any message with a holder's ID as a read, so its request must go to that
   // holder.
-  const isHeld = holderOf(message.transactionId) !== undefined;
-  if (isHeld && request !== undefined && continuedId(request) !== message.transactionId)
+  const isRouted = holderOf(message.transactionId) !== undefined;
+  if (isRouted && request !== undefined && continuedId(request) !== message.transactionId)
     throw new CodedError('bad_request', `a forwarded ${message.kind} cannot have this ID`);
   return request;
 };

@@ -21,7 +21,7 @@ import {
   type Holder,
   holderOf,
   type Level,
-  newHeldId,
+  newRoutedId,
 } from '#protocol/forward.ts';
 import { protoPieceBytes } from '#protocol/protobuf.ts';
 import { atOnce } from '#protocol/sliced.ts';
@@ -177,7 +177,7 @@ export class ForwardedRequests {
       }
       let resultId = '';
       if (rest !== undefined) {
-        resultId = request === undefined ? message.transactionId : newHeldId(holder, cryptoRandom);
+        resultId = request === undefined ? message.transactionId : newRoutedId(holder, cryptoRandom);
         this.#results.set(resultId, rest);
       } else if (request === undefined) this.#results.delete(message.transactionId);
       const microseconds = Math.round((nowMs() - startedMs) * 1000);

@@ -4,7 +4,7 @@ import { LRUCache } from 'lru-cache';
 import { CodedError } from '#errors.ts';
 import type { Backend, ReadSnapshot } from '#http/backend.ts';
 import { cryptoRandom } from '#io/random.ts';
-import { newHeldId } from '#protocol/forward.ts';
+import { newRoutedId } from '#protocol/forward.ts';
 import { continuedId, type DataResult, isHrana, jsonResult } from './data-request.ts';
 import type { RunningRequest } from './running-requests.ts';
 
@@ -41,7 +41,7 @@ export class ReadTransactions {
   /** Takes over a snapshot, and returns the body of the response. */
   begin(user: string, snapshot: ReadSnapshot): DataResult {
     const { idleMs, totalMs } = this.#limits;
-    const id = newHeldId(this.#backend.holder, cryptoRandom);
+    const id = newRoutedId(this.#backend.holder, cryptoRandom);
     const reason = `it was open for ${totalMs} ms (db.transactionTotalMs)`;
     const totalTimer = setTimeout(() => this.#expire(id, reason), totalMs).unref();
     const idleTimer = this.#startIdleTimer(id);

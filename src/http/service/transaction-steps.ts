@@ -6,7 +6,7 @@ import type { Backend } from '#http/backend.ts';
 import { proposeDeadlineMs } from '#http/limits.ts';
 import { InvariantError, invariant } from '#invariant.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
-import type { Ran, TransactionAction, TransactionReply } from '#transactions/transactions.ts';
+import type { RanReply, TransactionAction, TransactionReply } from '#transactions/transactions.ts';
 import type { AuthorizedSql, AuthorizeOptions, RequestAuthorizer } from './authorize.ts';
 import {
   accepted,
@@ -85,7 +85,7 @@ const runStatements = async (services: StepServices, running: RunningSql): Promi
   return resultOfRun(running, reply);
 };
 
-const resultOfRun = ({ options }: RunningSql, { json, open }: Ran): DataResult =>
+const resultOfRun = ({ options }: RunningSql, { json, open }: RanReply): DataResult =>
   resultOf(json, 0, !open && isHrana(options) ? 'the statement ended its transaction' : '');
 
 /** Undefined for a refusal: the transaction's own schema may allow what this one does not. */

@@ -5,7 +5,7 @@ import { defineDeterministicFunctions } from '#db/determinism/deterministic-func
 import { openEngine } from '#db/sqlite/connection.ts';
 import { KeyChecker, type KeyCheckerOptions, keysConflict } from '#db/writer/key-checker.ts';
 import { StatementRunner } from '#db/writer/statement-runner.ts';
-import { Transactions } from '#db/writer/transactions.ts';
+import { TransactionControl } from '#db/writer/transactions.ts';
 
 const deferred = 'DEFERRABLE INITIALLY DEFERRED';
 const orphan = 'INSERT INTO child VALUES (2)';
@@ -21,7 +21,7 @@ const openChecker = (t: TestContext, key: string, options: Partial<KeyCheckerOpt
   engine.execute(`CREATE TABLE parent(id INTEGER PRIMARY KEY); INSERT INTO parent VALUES (1);
     CREATE TABLE child(parent REFERENCES parent ${key}); INSERT INTO child VALUES (1);
     CREATE TABLE unrelated(x)`);
-  const transactions = new Transactions(engine);
+  const transactions = new TransactionControl(engine);
   const limits = { rowsMax: 1, bytesMax: 1 };
   const runner = new StatementRunner({ engine, transactions, functions, limits, nowMs: () => 0 });
   const { enforcement = 'on', isReplay = false } = options;

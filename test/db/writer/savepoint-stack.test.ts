@@ -3,14 +3,14 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { SavepointStack } from '#db/writer/savepoint-stack.ts';
-import { Transactions } from '#db/writer/transactions.ts';
+import { TransactionControl } from '#db/writer/transactions.ts';
 
 /** Letters are written to a table and to a variable, which rollbacks must keep equal. */
 const openStack = (t: TestContext, hasOuter: boolean) => {
   const engine = openEngine(':memory:', { readonly: false });
   t.after(() => engine.close());
   engine.execute("CREATE TABLE t(text); INSERT INTO t VALUES ('')");
-  const transactions = new Transactions(engine);
+  const transactions = new TransactionControl(engine);
   transactions.begin();
   let state = '';
   const saveState = () => {

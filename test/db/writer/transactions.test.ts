@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { noBindings, openEngine } from '#db/sqlite/connection.ts';
-import { Transactions } from '#db/writer/transactions.ts';
+import { TransactionControl } from '#db/writer/transactions.ts';
 
 for (const [kind, constraint, prelude] of [
   ['its declaration', 'DEFERRABLE INITIALLY DEFERRED', ''],
@@ -14,7 +14,7 @@ for (const [kind, constraint, prelude] of [
     engine.execute(`PRAGMA foreign_keys = ON;
       CREATE TABLE parent(id PRIMARY KEY);
       CREATE TABLE child(parent REFERENCES parent ${constraint})`);
-    const transactions = new Transactions(engine);
+    const transactions = new TransactionControl(engine);
 
     transactions.begin();
     engine.execute(`${prelude} INSERT INTO child VALUES ('missing')`);

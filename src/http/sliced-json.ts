@@ -52,6 +52,42 @@ export const findClosingQuote = (source: string, open: number): number => {
   return at;
 };
 
+
+/** `splitJsonElements` reads this many characters in less than a millisecond. */
+const splitSliceLength = 64 * 1024;
+
+/**
+ * Returns the source text of each element of an array. No value is converted, because JSON.parse
+ * and JSON.stringify would round long integers, drop the sign of -0.0 and turn 9e999 into null.
+ *
+ * @param elements valid, compact JSON values with commas between them, without the array's
+ *   brackets. A leading comma is skipped, so the text may continue an earlier part of the array.
+ */
+export function* splitJsonElements(elements: string): Sliced<string[]> {
+  const texts: string[] = [];
+  let start = elements.startsWith(',') ? 1 : 0;
+  let depth = 0;
+  // `findClosingQuote` is not used, because it cannot pause within a string of megabytes.
+  let place: 'structure' | 'string' | 'escape' = 'structure';
+  for (let at = start; at < elements.length; at++) {
+    const code = elements.charCodeAt(at);
+    if (place === 'escape') place = 'string';
+    else if (place === 'string') {
+      if (code === backslash) place = 'escape';
+      else if (code === quote) place = 'structure';
+    } else if (code === quote) place = 'string';
+    else if ((code | braceBit) === opening) depth += 1;
+    else if ((code | braceBit) === closing) depth -= 1;
+    else if (code === comma && depth === 0) {
+      texts.push(elements.slice(start, at));
+      start = at + 1;
+    }
+    if ((at + 1) % splitSliceLength === 0) yield;
+  }
+  if (start < elements.length) texts.push(elements.slice(start));
+  return texts;
+}
+
 /** A value of more than one piece, which was parsed by itself. */
 interface LongValue {
   readonly start: number;

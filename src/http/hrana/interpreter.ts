@@ -146,7 +146,7 @@ export class Interpreter {
     this.#cursorSteps = steps;
     for await (const [step, output] of this.#runBatch(steps)) {
       this.#begunSteps = step + 1;
-      yield renderEntries(step, output);
+      yield this.#client.inSlices(renderEntries(step, output));
     }
   }
 

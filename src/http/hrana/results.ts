@@ -1,6 +1,7 @@
 // The results of statements, as fields. Readers, the writer and other nodes deliver them as one
 // text (db/sqlite/hrana-results.ts), and only this module knows how to take that apart.
 import { largeResponseBytes } from '#http/limits.ts';
+import { splitJsonElements } from '#http/sliced-json.ts';
 import { itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
 import { Failure } from './messages.ts';
 
@@ -93,15 +94,18 @@ export const renderResult = ({ cols, rows, counts }: ResultPart): string => {
   return counts === undefined ? head + rows : `${head}${rows}],${countMembers(counts)}}`;
 };
 
-/** The entries of a cursor, as JSON. */
-export const renderEntries = (step: number, output: Output): readonly string[] => {
+/** Renders an output as Hrana's CursorEntry objects, in JSON. `step` is its index in the batch. */
+export function* renderEntries(step: number, output: Output): Sliced<readonly string[]> {
   if (output instanceof Failure)
     return [JSON.stringify({ type: 'step_error', step, error: output })];
   const { cols, rows, counts } = output;
-  const rowTexts = rows.split(/,(?=\[\{"type":)/).filter((row) => row !== '');
-  return [
-    ...(cols === undefined ? [] : [`{"type":"step_begin","step":${step},"cols":${cols}}`]),
-    ...rowTexts.map((row) => `{"type":"row","row":${row}}`),
-    ...(counts === undefined ? [] : [`{"type":"step_end",${countMembers(counts)}}`]),
-  ];
-};
+  const entries: string[] = [];
+  if (cols !== undefined) entries.push(`{"type":"step_begin","step":${step},"cols":${cols}}`);
+  const pace = new Pace();
+  for (const row of yield* splitJsonElements(rows)) {
+    entries.push(`{"type":"row","row":${row}}`);
+    if (pace.isDue()) yield;
+  }
+  if (counts !== undefined) entries.push(`{"type":"step_end",${countMembers(counts)}}`);
+  return entries;
+}

@@ -1,31 +1,43 @@
-// Makes each baton of a transaction valid once, although no server keeps it. A baton carries a
-// token. The request that brings it has the leader replace that token with a random one, as part of
-// its first call, and only its own response has the new token. See src/http/hrana/stream.ts.
+// Makes each baton of a transaction valid once. Otherwise a request that is sent twice would run
+// its statements twice. No server keeps such a baton (src/http/hrana/batons.ts), so it carries a
+// token, and the leader remembers which token is current. The first call of a request replaces that
+// token with a random one, which only the response to the same request contains.
 import { LRUCache } from 'lru-cache';
 import { type BatonClaim, firstBatonToken } from '#protocol/forward.ts';
 
-/** A token outlives its transaction, so that the client learns why that ended. */
+/**
+ * Tokens are evicted, and not deleted when their transaction ends. Otherwise the client of a
+ * transaction that timed out would be told that its baton is invalid, and not what happened.
+ */
 const transactionsPerUserMax = 1024;
-/** A hijacked API server can invent users. */
+/** Without this limit, a hijacked API server could fill the node's memory by inventing users. */
 const usersMax = 2048;
 
 export class BatonTokens {
-  /** By user, then by the ID of the transaction. */
+  /** The current tokens by user, then by transaction ID, so that a user evicts only its own. */
   readonly #byUser = new LRUCache<string, LRUCache<string, string>>({ max: usersMax });
 
-  /** Call it when a transaction opens. */
+  /** Makes the first baton of the transaction `id` valid. Call it when that opens. */
   add(user: string, id: string): void {
     const tokens = this.#byUser.get(user) ?? new LRUCache({ max: transactionsPerUserMax });
     this.#byUser.set(user, tokens.set(id, firstBatonToken));
   }
 
-  /** Whether a call may continue the transaction. A request can repeat its own claim. */
+  /**
+   * Uses up a baton: `nextToken` replaces `token`.
+   *
+   * @returns false if the baton is unknown, another user's, or was used by another request
+   */
   claim(user: string, id: string, { token, nextToken, repeatsCommit }: BatonClaim): boolean {
     const tokens = this.#byUser.get(user);
     const current = tokens?.get(id);
-    // The transaction is not open here, so that COMMIT only looks up what another leader did.
+    // A new leader has no token for the transactions of the old one, but must still tell whether a
+    // COMMIT succeeded. That is safe: for a transaction that is not open, COMMIT is only a lookup.
     if (current === undefined) return repeatsCommit;
-    if (current !== token && current !== nextToken) return false;
+    const isUnused = current === token;
+    // After a refusal, a request cannot tell whether its claim arrived, and so sends it again.
+    const isUsedBySameRequest = current === nextToken;
+    if (!isUnused && !isUsedBySameRequest) return false;
     tokens?.set(id, nextToken);
     return true;
   }

@@ -1,34 +1,48 @@
-// The state of Hrana streams between their requests. The leader keeps it, or the API server that a
-// baton names, so that any node can serve the next request. The state is opaque here; see
-// src/http/hrana/stream.ts.
+// Keeps the state of Hrana streams between their requests, if a baton cannot carry it. A load
+// balancer may send the next request to any node, so the state is where every node can find it: on
+// the leader, or in the API server that the baton names. Only src/http/hrana/stream.ts reads it.
 import { LRUCache } from 'lru-cache';
 import { transactionTotalMs } from '#limits.ts';
 
 /** Per user. Beyond either limit, the stream that has been idle longest expires. */
 export const idleStreamsMax = 1024;
 const charactersMax = 8 * 1024 * 1024;
-/** For all users. Beyond it, the user who holds the most loses its oldest stream. */
+/**
+ * For all users. Beyond it, the user who stores the most loses its oldest stream, so that large
+ * streams of one user do not expire the small ones of others.
+ */
 const totalCharactersMax = 4 * charactersMax;
-/** Each costs tens of KiB, and a hijacked API server can invent them. The least recent goes. */
+/**
+ * Even an empty cache takes tens of KiB, so a hijacked API server could fill the node's memory by
+ * inventing users. Beyond this many, the least recently active user loses its streams.
+ */
 const usersMax = 2048;
-/** The cost of a stream's entry and timer. */
+/** The memory of a stream's entry and timer, in characters. Tiny streams are not free. */
 const streamCharacters = 256;
 
-const charactersOf = (streams: LRUCache<string, string>): number =>
+/** The states of one user's streams, by baton. */
+type UserStreams = LRUCache<string, string>;
+
+const charactersOf = (streams: UserStreams): number =>
   streams.calculatedSize + streams.size * streamCharacters;
 
 export class IdleStreams {
-  readonly #byUser = new LRUCache<string, LRUCache<string, string>>({
+  readonly #byUser = new LRUCache<string, UserStreams>({
     max: usersMax,
+    // The timers of the streams would otherwise keep an evicted cache in memory.
     dispose: (streams) => streams.clear(),
   });
   readonly #idleMs: number;
 
-  /** A stream outlives its transaction, so that the client learns why it was rolled back. */
+  /**
+   * @param idleMs how long a stream is kept. If that were less than a transaction may last, a
+   *   client could find its stream expired, and not learn why the transaction was rolled back.
+   */
   constructor(idleMs = transactionTotalMs) {
     this.#idleMs = idleMs;
   }
 
+  /** Keeps `state` for `resume`. It never fails, but may expire streams to stay within limits. */
   save(user: string, baton: string, state: string): void {
     const streams =
       this.#byUser.get(user) ??
@@ -39,8 +53,9 @@ export class IdleStreams {
         ttlAutopurge: true,
       });
     this.#byUser.set(user, streams);
+    // LRUCache throws for a size of 0.
     streams.set(baton, state, { size: 1 + baton.length + state.length });
-    this.#trim();
+    this.#evictToTotalLimit();
   }
 
   /** Removes and returns the state: a baton is valid once. Empty for an unknown baton. */
@@ -51,16 +66,18 @@ export class IdleStreams {
     return state;
   }
 
-  #trim(): void {
+  #evictToTotalLimit(): void {
     for (;;) {
-      let total = 0;
-      let largest: LRUCache<string, string> | undefined;
+      let totalCharacters = 0;
+      let largest: UserStreams | undefined;
       for (const streams of this.#byUser.values()) {
-        total += charactersOf(streams);
+        totalCharacters += charactersOf(streams);
         if (largest === undefined || charactersOf(streams) > charactersOf(largest))
           largest = streams;
       }
-      if (total <= totalCharactersMax || largest?.pop() === undefined) return;
+      if (totalCharacters <= totalCharactersMax) return;
+      const evicted = largest?.pop();
+      if (evicted === undefined) return;
     }
   }
 }

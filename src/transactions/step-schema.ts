@@ -1,16 +1,26 @@
-// What a client can do with a transaction, as its API server sends it to the node.
+// The steps of a transaction, as an API server sends them to its node. The node checks each against
+// this schema, because it does not trust a process that clients can reach.
 import * as Type from 'typebox';
 import { bytes, fields, flag, kinds, maybe, text } from '#json/message-shape.ts';
 import { count } from '#json/shapes.ts';
 import { batonTokenLengthMax } from '#protocol/forward.ts';
 
-/** Clients choose these, and a negative or infinite one has a meaning. */
+/**
+ * A time limit in milliseconds. Any number passes, because clients can choose a negative or
+ * infinite one, and the node kills an API server whose message fails the check.
+ */
 export const timeMs = Type.Number();
 
-/** The node keeps statistics and idle streams by user. Real names have up to 64 characters. */
+/**
+ * The node keeps statistics and idle streams under a user's name, so an unbounded one could fill
+ * its memory. Real names have up to 64 characters.
+ */
 const name = Type.String({ maxLength: 256 });
 
+/** Who sends a step, and how long it may wait. See `WriteRequest`. */
 export const caller = { user: name, requestId: text, deadlineMs: timeMs };
+
+/** What decides how long the statements of a step may run. */
 export const timeouts = {
   long: flag,
   userTimeoutMs: Type.Optional(timeMs),
@@ -32,7 +42,7 @@ const statements = {
   command: bytes,
   /** The command adds no data, so it is accepted on a nearly full disk. */
   frees: maybe(flag),
-  /** `renderBits`. */
+  /** The format of the results, as a combination of `renderBits`. */
   render: count(),
 };
 
@@ -42,7 +52,10 @@ export const transactionStepSchema = kinds([
     ...caller,
     kind: Type.Literal('open'),
     foreignKeys: maybe(flag),
-    /** May run at once; the reply says if it did. If it is refused, so is the whole step. */
+    /**
+     * Statements to run as soon as the transaction is open, which saves a round trip while it holds
+     * the writer. The reply says whether they ran. If they are refused, it is rolled back.
+     */
     first: maybe(fields(statements)),
   }),
   // See `IdleStreams`. Resuming ignores `state`.
@@ -52,7 +65,7 @@ export const transactionStepSchema = kinds([
     baton: text,
     state: text,
   }),
-  // Only checks the claim.
+  // Uses up the baton of a request that has no other step to carry its claim.
   fields({ ...continuation, kind: Type.Literal('claim') }),
   // Returns the schema changes against which the next statements must be authorized.
   fields({ ...continuation, kind: Type.Literal('inspect') }),
@@ -61,14 +74,17 @@ export const transactionStepSchema = kinds([
     ...statements,
     kind: Type.Literal('run'),
     /**
-     * From `inspect`. Nothing runs if another step came in between. Without it, the command was
-     * authorized for the committed schema and `foreignKeys`. If the transaction has others,
-     * nothing runs, and the reply is that of `inspect`.
+     * The state of the transaction for which the command was authorized, from `inspect`. The step
+     * is refused if another came in between, because that may have changed the schema.
+     *
+     * Absent if the API server has skipped `inspect`, and assumed the committed schema and
+     * `foreignKeys`. If that assumption is wrong, nothing runs, and the reply is that of `inspect`.
      */
     revision: maybe(count()),
     foreignKeys: maybe(flag),
   }),
-  // May be repeated, on any leader. `key` is the Idempotency-Key, or empty.
+  // After a lost reply it may be sent again, also to a new leader, which looks up the outcome.
+  // `key` is the Idempotency-Key, or empty.
   fields({ ...continuation, kind: Type.Literal('commit'), key: text }),
   fields({ ...continuation, kind: Type.Literal('rollback') }),
 ]);

@@ -24,23 +24,26 @@ import { BatonTokens } from './baton-tokens.ts';
 import { IdleStreams } from './idle-streams.ts';
 import type { caller, transactionStepSchema } from './step-schema.ts';
 
+/** One call of an API server. step-schema.ts describes each kind. */
 export type TransactionStep = Message<typeof transactionStepSchema>;
 
-/** A step without its caller. */
+/** A step without its caller. The condition applies `Omit` to each kind of step separately. */
 export type TransactionAction<Step = TransactionStep> = Step extends unknown
   ? Omit<Step, keyof typeof caller>
   : never;
 
-/** `json` holds the elements of `results`. `open` is false after `OR ROLLBACK`. */
+/** The reply to statements that were executed. Their SQL errors are part of `json`. */
 export interface RanReply {
   readonly kind: 'ran';
+  /** The elements of `results` as UTF-8, in the format that the step's `render` asked for. */
   readonly json: Uint8Array;
+  /** False if the transaction ended with this step, as after a conflict with `OR ROLLBACK`. */
   readonly open: boolean;
   readonly costs: readonly StatementCost[];
 }
 
 export type TransactionReply =
-  /** With the leader's `db.transaction*` settings. */
+  /** The limits are the leader's `db.transaction*` settings, which a follower's may not equal. */
   | {
       readonly kind: 'opened';
       readonly id: string;
@@ -58,9 +61,10 @@ export type TransactionReply =
       readonly foreignKeys: boolean | undefined;
     }
   | RanReply
+  /** `index` is that of the transaction's log entry. */
   | { readonly kind: 'committed'; readonly index: number }
   | { readonly kind: 'rolled-back' }
-  /** Empty unless a stream was resumed. */
+  /** Answers `stream-save`, `stream-resume` and `claim`. `state` is empty unless one was found. */
   | { readonly kind: 'stream'; readonly state: string }
   /** Nothing ran: the statements must be authorized again, for this schema. */
   | { readonly kind: 'schema-changed'; readonly schemaIndex: number }
@@ -68,6 +72,7 @@ export type TransactionReply =
   | (WriteRefusal & { readonly expired?: boolean });
 
 type StepOf<Kind> = Extract<TransactionStep, { readonly kind: Kind }>;
+type ContinuingStep = StepOf<'inspect' | 'run' | 'commit' | 'rollback'>;
 type ReplyCallback = (reply: TransactionReply) => void;
 
 interface OpenTransaction {
@@ -75,15 +80,21 @@ interface OpenTransaction {
   readonly user: string;
   readonly foreignKeys: boolean | undefined;
   readonly openedMs: number;
-  /** Runs between steps. */
-  timer: NodeJS.Timeout | undefined;
-  busy: boolean;
-  /** The end of the last step, and the sum of the pauses before it. */
+  phase: 'awaiting-step' | 'running-step';
+  /** Runs only between steps. During one, the writer's watchdog limits the time. */
+  expiryTimer: NodeJS.Timeout | undefined;
+  /** When the last step ended, by `performance.now()`. */
   idleSinceMs: number;
+  /** The sum of the completed pauses between steps, for the statistics. */
   idleMs: number;
+  /** Counts the steps that were started, to detect one between `inspect` and `run`. */
   revision: number;
+  /** Its statements that affect authorization. Readers cannot see uncommitted schema changes. */
   prefix: readonly string[];
-  /** It has changed the schema, so the longer time limit applies from then on. */
+  /**
+   * A step was granted the longer time limit, as for a schema change. The limit covers all steps
+   * together, so returning to the shorter one could kill the next step at once.
+   */
   long: boolean;
 }
 
@@ -93,6 +104,12 @@ const reasonsMax = 1024;
 
 /** With these codes and `applied: no`, the API server retries on the next leader. */
 const leadershipCodes = new Set(['no_leader', 'not_leader', 'leadership_lost']);
+
+/**
+ * These codes invite a retry, which cannot succeed for a step whose transaction has ended with the
+ * refusal. They are reported as a rollback instead.
+ */
+const retryCodes = new Set(['not_ready', 'not_leader', 'database_locked']);
 
 const noSuchTransaction = refused(
   'transaction_ended',
@@ -105,9 +122,17 @@ const stepInProgress = refused(
 const clientRollback = refused('transaction_ended', 'its client asked for a rollback');
 const userChanged = refused('transaction_ended', 'the permissions of its user changed');
 
-const isAuthorizedFor = ({ prefix, foreignKeys }: OpenTransaction, step: StepOf<'run'>): boolean =>
-  step.revision !== undefined || (prefix.length === 0 && foreignKeys === step.foreignKeys);
+/** Whether the API server has authorized a step for a schema or setting that does not apply. */
+const hasWrongAssumption = (transaction: OpenTransaction, step: StepOf<'run'>): boolean => {
+  const hasInspected = step.revision !== undefined;
+  if (hasInspected) return false;
+  return transaction.prefix.length > 0 || transaction.foreignKeys !== step.foreignKeys;
+};
 
+/**
+ * Serves the transaction steps of all API servers of a node. It uses callbacks, as the sequencer
+ * does, so that both always agree on which transaction is open.
+ */
 export class LeaderTransactions {
   /** The number of transactions finished on this node, by result. */
   readonly resultCounts = { committed: 0, rolled_back: 0, killed: 0, expired: 0, lost: 0 };
@@ -118,7 +143,7 @@ export class LeaderTransactions {
   readonly #tokens = new BatonTokens();
   readonly #random: Pick<Random, 'bytes'>;
   #open: OpenTransaction | undefined;
-  /** By user, then by id. */
+  /** Why transactions ended without a commit: by user, then by id. */
   readonly #reasons = new Map<string, LRUCache<string, WriteRefusal>>();
 
   constructor(writes: WritePath, random: Pick<Random, 'bytes'>) {
@@ -134,60 +159,89 @@ export class LeaderTransactions {
     return this.#open === undefined ? 0 : 1;
   }
 
-  /** Runs a step and calls `done` once. An id is valid only for the user who opened it. */
+  /**
+   * Runs a step and calls `done` once, possibly before it returns. A failure is a reply of the kind
+   * `refused`, with the code of any write or one of these:
+   *
+   * - `transaction_ended`: the transaction is over or another user's, or the baton is used.
+   * - `queue_full`: another step of the same transaction is running, or came in between.
+   * - `key_reused`: the Idempotency-Key of a commit belongs to another request.
+   */
   transact(step: TransactionStep, done: ReplyCallback): void {
     if (step.kind === 'open') {
       this.#beginAndRun(step, done);
       return;
     }
     if ('baton' in step) {
-      const { kind, user, baton } = step;
-      if (kind === 'stream-save') this.#streams.save(user, baton, step.state);
-      done({
-        kind: 'stream',
-        state: kind === 'stream-save' ? '' : this.#streams.resume(user, baton),
-      });
+      done({ kind: 'stream', state: this.#saveOrResume(step) });
       return;
     }
-    if (step.claim !== undefined && !this.#tokens.claim(step.user, step.id, step.claim))
-      done(noSuchTransaction);
+    const { user, id, claim } = step;
+    const mayContinue = claim === undefined || this.#tokens.claim(user, id, claim);
+    if (!mayContinue) done(noSuchTransaction);
     else if (step.kind === 'claim') done({ kind: 'stream', state: '' });
     else this.#continue(step, done);
   }
 
-  #continue(step: StepOf<'inspect' | 'run' | 'commit' | 'rollback'>, done: ReplyCallback): void {
+  #saveOrResume({ kind, user, baton, state }: StepOf<'stream-save' | 'stream-resume'>): string {
+    if (kind === 'stream-resume') return this.#streams.resume(user, baton);
+    this.#streams.save(user, baton, state);
+    return '';
+  }
+
+  #continue(step: ContinuingStep, done: ReplyCallback): void {
     const transaction = this.#open;
+    // Another user's transaction counts as unknown, so that a leaked ID is of no use.
     if (transaction?.id !== step.id || transaction.user !== step.user) {
-      const reason = this.#reasons.get(step.user)?.get(step.id);
-      if (reason !== undefined) done(rollbackReply(reason));
-      else if (step.kind === 'commit') this.#lookUp(step, done);
-      else done(noSuchTransaction);
-    } else if (step.kind === 'rollback') {
+      this.#answerNotOpen(step, done);
+      return;
+    }
+    // This precedes the check of the phase, so that a client can interrupt a slow step.
+    if (step.kind === 'rollback') {
       this.#writes.sequencer.rollBackHeld(clientRollback);
       done({ kind: 'rolled-back' });
-    } else if (transaction.busy) done(stepInProgress);
-    else if (step.kind === 'run' && isAuthorizedFor(transaction, step))
-      this.#run(transaction, step, done);
-    else if (step.kind === 'commit') this.#commit(step, done);
-    else {
+      return;
+    }
+    if (transaction.phase === 'running-step') {
+      done(stepInProgress);
+    } else if (step.kind === 'commit') {
+      this.#commit(step, done);
+    } else if (step.kind === 'inspect' || hasWrongAssumption(transaction, step)) {
       const { revision, prefix, foreignKeys } = transaction;
       done({ kind: 'state', revision, prefix, foreignKeys });
+    } else {
+      this.#run(transaction, step, done);
     }
   }
 
-  /** Rolls back the open transaction if it belongs to one of these users. */
+  #answerNotOpen(step: ContinuingStep, done: ReplyCallback): void {
+    const reason = this.#reasons.get(step.user)?.get(step.id);
+    if (reason !== undefined) done(rollbackReply(reason));
+    // This may repeat a COMMIT that succeeded. A refusal would make the client write it all again.
+    else if (step.kind === 'commit') this.#lookUp(step, done);
+    else done(noSuchTransaction);
+  }
+
+  /**
+   * Rolls back the open transaction if it belongs to one of these users. Call it when their
+   * permissions change, or they could commit statements that they may no longer run.
+   */
   rollBackForUsers(users: readonly string[]): void {
     if (this.#open === undefined || !users.includes(this.#open.user)) return;
     this.#writes.sequencer.rollBackHeld(userChanged);
   }
 
-  /** The first statements reach the writer with BEGIN, so it does not wait for a round trip. */
+  /**
+   * Opens a transaction and runs its first statements, if they are small. Otherwise the writer
+   * would be idle, and all writes blocked, until the API server has had the reply and sent them.
+   */
   #beginAndRun({ first, ...begin }: StepOf<'open'>, done: ReplyCallback): void {
     if (first === undefined || first.command.length > firstStepBytesMax) {
       this.#begin(begin, done);
       return;
     }
-    // The command waits in a queue, where it must not retain the chunk that it came in.
+    // The command is a view of a larger buffer from the API server's pipe. Without a copy, all of
+    // that would stay in memory while BEGIN waits for the writer.
     const statements = { ...first, command: Buffer.from(first.command) };
     this.#begin(begin, (opened) => {
       if (opened.kind !== 'opened') {
@@ -199,7 +253,8 @@ export class LeaderTransactions {
           done(reply.kind === 'ran' ? { ...opened, first: reply } : opened);
           return;
         }
-        // The client does not learn the ID, and so could not roll back.
+        // A refusal has no ID with which the client could roll back, so the transaction would block
+        // all writes until it expires.
         if (this.#open?.id === opened.id) this.#writes.sequencer.rollBackHeld(reply);
         done(reply);
       });
@@ -209,6 +264,8 @@ export class LeaderTransactions {
   #begin(step: StepOf<'open'>, done: ReplyCallback): void {
     const { sequencer, commitIndex, settings } = this.#writes;
     const random = Buffer.from(this.#random.bytes(idBytes)).toString('hex');
+    // With the index, a later lookup can tell "never committed" from "committed so long ago that
+    // the record may be gone". See `transactionStartIndex`.
     const id = `${commitIndex.toString(36)}-${random}`;
     const { user, foreignKeys } = step;
     const onOpened = (reply: WriteReply): void => {
@@ -222,8 +279,8 @@ export class LeaderTransactions {
         user,
         foreignKeys,
         openedMs,
-        timer: undefined,
-        busy: false,
+        phase: 'awaiting-step',
+        expiryTimer: undefined,
         idleSinceMs: openedMs,
         idleMs: 0,
         revision: 0,
@@ -245,12 +302,13 @@ export class LeaderTransactions {
   }
 
   #run(transaction: OpenTransaction, step: StepOf<'run'>, done: ReplyCallback): void {
+    // A step that ran since `inspect` may have changed the schema for which this was authorized.
     if (step.revision !== undefined && step.revision !== transaction.revision) {
       done(stepInProgress);
       return;
     }
-    clearTimeout(transaction.timer);
-    transaction.busy = true;
+    clearTimeout(transaction.expiryTimer);
+    transaction.phase = 'running-step';
     transaction.idleMs += performance.now() - transaction.idleSinceMs;
     transaction.revision += 1;
     transaction.long ||= step.long;
@@ -259,9 +317,7 @@ export class LeaderTransactions {
       const isOpen = this.#open === transaction;
       if (isOpen) this.#awaitNextStep(transaction);
       if (reply.kind === 'refused') {
-        // These codes invite a retry of the step, which cannot succeed.
-        const invitesRetry = ['not_ready', 'not_leader', 'database_locked'].includes(reply.code);
-        done(invitesRetry ? rollbackReply(reply) : reply);
+        done(retryCodes.has(reply.code) ? rollbackReply(reply) : reply);
         return;
       }
       transaction.prefix = reply.schemaPrefix ?? transaction.prefix;
@@ -278,8 +334,9 @@ export class LeaderTransactions {
     });
   }
 
+  /** Starts the timer for the idle limit or the total limit, whichever is reached first. */
   #awaitNextStep(transaction: OpenTransaction): void {
-    transaction.busy = false;
+    transaction.phase = 'awaiting-step';
     transaction.idleSinceMs = performance.now();
     const { transactionIdleMs: idleMs, transactionTotalMs: totalMs } = this.#writes.settings;
     const remainingMs = Math.max(0, transaction.openedMs + totalMs - performance.now());
@@ -290,8 +347,9 @@ export class LeaderTransactions {
         : `it was idle for ${idleMs} ms (db.transactionIdleMs)`,
     );
     const expire = (): void => this.#writes.sequencer.rollBackHeld(reason);
+    // Each step clears the timer, so a fast client could keep even a timer of 0 ms from firing.
     if (remainingMs === 0) expire();
-    else transaction.timer = setTimeout(expire, Math.min(remainingMs, idleMs)).unref();
+    else transaction.expiryTimer = setTimeout(expire, Math.min(remainingMs, idleMs)).unref();
   }
 
   #commit(step: StepOf<'commit'>, done: ReplyCallback): void {
@@ -307,13 +365,15 @@ export class LeaderTransactions {
   }
 
   /**
-   * Looks up whether a transaction was committed. The lookup is itself a log entry: once it is
+   * Looks up whether a transaction was committed. A plain read could say no while an earlier
+   * leader's entry is still on its way. The lookup is therefore itself a log entry: once that is
    * applied, no commit of an earlier leader can follow.
    */
   #lookUp(step: StepOf<'commit'>, done: ReplyCallback): void {
     const request = this.#requestFor(step, step.id, idempotencyFields(step));
     this.#writes.sequencer.submit(request, (reply) => {
-      // A failed lookup does not reveal the outcome of the transaction.
+      // The refusal's `applied: no` is about the lookup, but the client would take it to be about
+      // the transaction. It stays only where it makes the API server ask the next leader.
       const isUnknown = reply.kind === 'refused' && !leadershipCodes.has(reply.code);
       done(isUnknown ? { ...reply, applied: 'unknown' } : commitReplyFrom(reply));
     });
@@ -337,6 +397,7 @@ export class LeaderTransactions {
     return this.#writes.requestOf({ user, requestId, command, render, deadlineMs, long: true });
   }
 
+  /** The sequencer calls it for every end but a commit, including rollbacks requested here. */
   #onLost(user: string, id: string, reason: WriteRefusal): void {
     this.#close(reason.code === 'timeout');
     this.resultCounts[resultLabelOf(reason)] += 1;
@@ -344,12 +405,14 @@ export class LeaderTransactions {
     this.#reasons.set(user, reasons.set(id, reason));
   }
 
+  /** Forgets the open transaction, and records for how long it kept the writer idle. */
   #close(hasExpired = false): void {
     if (this.#open === undefined) return;
-    const { user, timer, busy, idleMs, idleSinceMs } = this.#open;
-    clearTimeout(timer);
+    const { user, expiryTimer, phase, idleMs, idleSinceMs } = this.#open;
+    clearTimeout(expiryTimer);
     this.#open = undefined;
-    const totalMs = idleMs + (busy ? 0 : performance.now() - idleSinceMs);
+    const lastPauseMs = phase === 'awaiting-step' ? performance.now() - idleSinceMs : 0;
+    const totalMs = idleMs + lastPauseMs;
     const cost = { calls: 1, errors: Number(hasExpired), rows: 0, totalMs, longestMs: totalMs };
     this.statistics.add(user, idleInTransaction, cost, totalMs);
   }
@@ -387,6 +450,7 @@ const commitReplyFrom = (reply: WriteReply): TransactionReply => {
         index: outcome.kind === 'repeated' ? outcome.index : reply.index,
       };
     case 'conflict':
+      // The lookup has found no commit with this ID.
       return noSuchTransaction;
     case 'key-reused':
       return refused('key_reused', 'this Idempotency-Key was used for another request');

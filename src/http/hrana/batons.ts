@@ -1,11 +1,17 @@
-// A baton continues a stream in its next HTTP request. Outside a transaction it carries the
-// stream's state itself, so that it costs nothing and never expires. A client that forges such a
-// baton only chooses three integers in its own SQL, and pragmas that it could also have sent.
+// A baton is the text with which a client continues a stream in its next HTTP request. Its forms:
 //
-// The baton of a transaction that holds the writer carries the state too, because fetching and
-// storing it would take two more calls to the leader for each statement. The leader binds the
-// transaction to its user and accepts each baton once (transactions/baton-tokens.ts). Stored texts
-// are authorized when they run, so forging them gains nothing either.
+//   initial[:ROWID:CHANGES:TOTAL[:PRAGMAS]]   the state of a stream without a transaction
+//   transaction:BASE64URL                     the state of a stream that holds the writer, as JSON
+//   KEY                                       names state that a server keeps
+//   initial.../KEY                            the same, with a state to use if the key has expired
+//
+// A baton carries the state where it can, because fetching and storing that takes two more calls to
+// the leader for each request, and stored state expires.
+//
+// Batons are not signed, because forging one gains nothing. The counters are integers in the
+// client's own SQL, the pragmas are those that it could have sent, and stored texts are authorized
+// when they run. The leader binds a transaction to its user, and accepts each of its batons once
+// (transactions/baton-tokens.ts).
 import * as Type from 'typebox';
 import { parseMessage } from '#json/schema.ts';
 import { isTransactionId } from '#protocol/command.ts';
@@ -20,6 +26,7 @@ export interface IdleState {
   readonly counters: StreamCounters;
 }
 
+/** Counters are written into SQL text (counters.ts), so nothing but digits may pass. */
 const unsigned = Type.String({ pattern: '^\\d{1,19}$' });
 
 const carriedTransaction = Type.Object({
@@ -39,43 +46,56 @@ const carriedTransaction = Type.Object({
 /** All the state of a stream whose transaction holds the writer. */
 export type CarriedTransaction = Type.Static<typeof carriedTransaction>;
 
-/** If it has `state` and `key`, `state` applies once the server has lost what it kept. */
+/** A parsed baton. With both `key` and `state`, `state` applies only if the key has expired. */
 export interface Baton {
   readonly state?: IdleState | undefined;
-  /** Names state that a server keeps: a UUID for the leader, or an ID with a holder. */
+  /** Names state that a server keeps: a UUID for the leader, or a routed ID for an API server. */
   readonly key?: string | undefined;
-  /** Excludes the other two. */
+  /** If it is set, `state` and `key` are not. */
   readonly transaction?: CarriedTransaction | undefined;
 }
 
 /** libSQL enforces foreign keys by default, and ORMs rely on cascades. */
 export const initialPragmas: readonly string[] = ['foreign_keys'];
 
-const statePattern =
-  /^initial(?::(-?\d{1,19}):(\d{1,19}):(\d{1,19})(?::([a-z_,]{0,200}))?)?(?:\/(.+))?$/;
+const countersPattern = String.raw`:(-?\d{1,19}):(\d{1,19}):(\d{1,19})`;
+const pragmasPattern = ':([a-z_,]{0,200})';
+const keyPattern = '/(.+)';
+const statePattern = new RegExp(
+  `^initial(?:${countersPattern}(?:${pragmasPattern})?)?(?:${keyPattern})?$`,
+);
 const uuidLength = 36;
 
 const transactionPrefix = 'transaction:';
-/** Each statement sends the baton there and back, so the leader keeps a larger state. */
+/** A baton travels with every request and response. A larger state stays on the leader instead. */
 const carriedBytesMax = 8 * 1024;
 
-export const fitsInBaton = (transaction: CarriedTransaction): boolean =>
-  transaction.stored.reduce((sum, { sql }) => sum + sql.length, 0) <= carriedBytesMax &&
-  Buffer.byteLength(JSON.stringify(transaction)) <= carriedBytesMax;
+/** Whether the state, as JSON, is small enough for `parseBaton` to accept it. */
+export const fitsInBaton = (transaction: CarriedTransaction): boolean => {
+  // Checked first, to avoid encoding up to a megabyte of stored SQL only to measure it.
+  const storedLength = transaction.stored.reduce((sum, { sql }) => sum + sql.length, 0);
+  if (storedLength > carriedBytesMax) return false;
+  return Buffer.byteLength(JSON.stringify(transaction)) <= carriedBytesMax;
+};
 
+/** Returns the text for the client, in one of the forms at the top of this file. */
 export const formatBaton = ({ state, key, transaction }: Baton): string => {
   if (transaction !== undefined)
     return transactionPrefix + Buffer.from(JSON.stringify(transaction)).toString('base64url');
   if (state === undefined) return key ?? '';
-  const { rowid, changes, total } = state.counters;
-  const pragmas = state.pragmas.join();
-  let text = `initial:${rowid}:${changes}:${total}`;
-  if (pragmas !== initialPragmas.join()) text += `:${pragmas}`;
-  else if (rowid === '0' && total === '0') text = 'initial';
-  return key === undefined ? text : `${text}/${key}`;
+  return key === undefined ? formatState(state) : `${formatState(state)}/${key}`;
 };
 
-/** A malformed baton has no part. */
+/** Omits the trailing parts that are as in a new stream. */
+const formatState = (state: IdleState): string => {
+  const { rowid, changes, total } = state.counters;
+  const pragmas = state.pragmas.join();
+  if (pragmas !== initialPragmas.join()) return `initial:${rowid}:${changes}:${total}:${pragmas}`;
+  const hasWritten = rowid !== '0' || total !== '0';
+  return hasWritten ? `initial:${rowid}:${changes}:${total}` : 'initial';
+};
+
+/** Never throws. For a malformed text no field is set, which `Stream.resume` treats as expired. */
 export const parseBaton = (text: string): Baton => {
   if (text.startsWith(transactionPrefix))
     return { transaction: transactionFrom(text.slice(transactionPrefix.length)) };
@@ -94,6 +114,7 @@ const transactionFrom = (encoded: string): CarriedTransaction | undefined => {
   return isTransactionId(carried.id) && carried.pragmas.every(isStreamPragma) ? carried : undefined;
 };
 
+/** The stream writes these names into PRAGMA statements, so a baton must not bring others. */
 const isStreamPragma = (name: string): boolean => pragmaRuleOf(name)?.withArgument === 'request';
 
 const isKey = (text: string): boolean => text.length === uuidLength || holderOf(text) !== undefined;

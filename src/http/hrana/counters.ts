@@ -8,7 +8,10 @@ import { Failure } from './messages.ts';
 import type { Output } from './results.ts';
 import { firstKeyword, itemsOfToken, joinStatements, type ClassifiedSql, tokensIn } from './sql-text.ts';
 
-/** Decimal integers. */
+/**
+ * The values of last_insert_rowid(), changes() and total_changes(). They are decimal strings,
+ * because they travel as JSON, whose parser would round an integer of 64 bits.
+ */
 export interface StreamCounters {
   readonly rowid: string;
   readonly changes: string;
@@ -17,34 +20,45 @@ export interface StreamCounters {
 
 export const initialCounters: StreamCounters = { rowid: '0', changes: '0', total: '0' };
 
-/** Excludes DDL: a call in a trigger, view or default is evaluated later. */
+/**
+ * The statements whose calls are replaced. DDL is excluded, because a trigger, view or default
+ * would keep the stream's present value in the schema for good.
+ */
 const dataVerbs = new Set(['SELECT', 'VALUES', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
-/** The only DDL that evaluates its calls at once. */
+/** CREATE TABLE ... AS is the exception: it stores the results of its calls, and not their text. */
 const tableFromQuery = /^CREATE\s+(?:TEMP(?:ORARY)?\s+)?TABLE\s[^(]*?\bAS\b/i;
 const mentionsCounter = /last_insert_rowid|changes/i;
+/** Matches what `replacementOf` returns. The original call is in group 1 or 2. */
 const replacedCall =
   /iif\(\/\*stream\*\/(?:0|last_insert_rowid\(\)),([^,]{1,64}),-?\d+\)|\(\/\*stream\*\/([^+]{1,64})\+\d+\)/g;
 
 /**
- * Returns the text to send. The rowid applies until the connection inserts a row itself.
- *
- * @param counters with the `total` from before the connection, which counts its own changes
- * @param isAlone no other statement shares the connection, so changes() is replaced too
+ * Which value changes() has: the stream's, or the connection's own. The stream's is out of date as
+ * soon as an earlier statement on the same connection has written.
  */
-export function* withCounters(sql: ClassifiedSql, counters: StreamCounters, isAlone: boolean): Sliced<string> {
+export type ChangesSource = 'stream' | 'connection';
+
+/**
+ * Returns the text of `sql`, with the calls of the three functions replaced where the connection
+ * would give the wrong value.
+ *
+ * @param counters `total` must be from before the connection's first statement. The connection adds
+ *   its own changes, which would otherwise count twice.
+ */
+export function* withCounters(sql: ClassifiedSql, counters: StreamCounters, changesFrom: ChangesSource): Sliced<string> {
   const { text, parts } = sql;
   if (!mentionsCounter.test(text)) return text;
   const pace = new Pace();
   if (parts !== undefined) {
     const replaced: ClassifiedSql[] = [];
     for (const part of parts) {
-      replaced.push({ ...part, text: yield* withCounters(part, counters, false) });
+      replaced.push({ ...part, text: yield* withCounters(part, counters, 'connection') });
       if (pace.isDue(part.text.length)) yield;
     }
     return joinStatements(replaced).text;
   }
   if (!dataVerbs.has(firstKeyword(sql)) && !tableFromQuery.test(text)) return text;
-  // Pieces are joined in each slice. A million of them would take 200 MB.
+  // The pieces are joined at each pause. Kept until the end, a million would take 200 MB.
   const slices: string[] = [];
   const pieces: string[] = [];
   let copiedLength = 0;
@@ -54,31 +68,50 @@ export function* withCounters(sql: ClassifiedSql, counters: StreamCounters, isAl
       yield;
     }
     const name = keywordOf(text, token);
-    const isRowid = name === 'LAST_INSERT_ROWID' && counters.rowid !== '0';
-    const isTotal = name === 'TOTAL_CHANGES' && counters.total !== '0';
-    if (!isRowid && !isTotal && !(name === 'CHANGES' && isAlone)) continue;
+    if (!needsReplacement(name, counters, changesFrom)) continue;
     const open = tokenFrom(text, token.end);
     const close = open?.kind === 'open' ? tokenFrom(text, open.end) : undefined;
+    // Without `()` it is not a call, but for example a column named `changes`.
     if (close?.kind !== 'close') continue;
     const call = text.slice(token.start, close.end);
-    pieces.push(text.slice(copiedLength, token.start));
-    if (isRowid) pieces.push(`iif(/*stream*/last_insert_rowid(),${call},${counters.rowid})`);
-    else if (isTotal) pieces.push(`(/*stream*/${call}+${counters.total})`);
-    else pieces.push(`iif(/*stream*/0,${call},${counters.changes})`);
+    pieces.push(text.slice(copiedLength, token.start), replacementOf(name, call, counters));
     copiedLength = close.end;
   }
   return [...slices, ...pieces, text.slice(copiedLength)].join('');
 }
 
-/** SQLite names a column after its expression, which `withCounters` may have changed. */
+/** A connection's counters start at 0, so they are right as long as the stream's are 0 too. */
+const needsReplacement = (name: string, counters: StreamCounters, changesFrom: ChangesSource): boolean => {
+  if (name === 'LAST_INSERT_ROWID') return counters.rowid !== '0';
+  if (name === 'TOTAL_CHANGES') return counters.total !== '0';
+  return name === 'CHANGES' && changesFrom === 'stream';
+};
+
+/**
+ * Each expression contains a marker and the call as the client spelled it, even where that is never
+ * evaluated. `withOriginalColumnNames` needs both.
+ */
+const replacementOf = (name: string, call: string, counters: StreamCounters): string => {
+  // Once the connection has inserted a row, its own rowid is the later one.
+  if (name === 'LAST_INSERT_ROWID') return `iif(/*stream*/last_insert_rowid(),${call},${counters.rowid})`;
+  if (name === 'TOTAL_CHANGES') return `(/*stream*/${call}+${counters.total})`;
+  return `iif(/*stream*/0,${call},${counters.changes})`;
+};
+
+/**
+ * Undoes `withCounters` in the JSON of a result's columns. SQLite names a column after its
+ * expression, so a client would otherwise not find `row['changes()']`.
+ */
 export const withOriginalColumnNames = (cols: string): string => cols.replace(replacedCall, '$1$2');
 
 /** The counters after a statement has run. */
 export const countersAfter = (before: StreamCounters, sql: ClassifiedSql, result: Output): StreamCounters => {
   const isScript = sql.parts !== undefined;
-  if (sql.kind !== 'write' || !(isScript || dataVerbs.has(firstKeyword(sql)))) return before;
+  const mayChangeRows = sql.kind === 'write' && (isScript || dataVerbs.has(firstKeyword(sql)));
+  if (!mayChangeRows) return before;
   const isFailure = result instanceof Failure;
-  // These may have inserted rows without reporting it, and an older rowid would name the wrong row.
+  // A script, or a write whose result was too large, may have inserted rows without reporting a
+  // rowid. The previous rowid would then name the wrong row, so it is reset to 0.
   const isUnknown = isScript || (isFailure && result.code === 'RESPONSE_TOO_LARGE');
   const counts = isFailure ? undefined : result.counts;
   const changes = counts?.affected_row_count ?? 0;

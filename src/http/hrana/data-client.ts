@@ -22,7 +22,10 @@ import type { Sliced } from '#protocol/sliced.ts';
 import { refused, type WriteRefusal } from '#protocol/write-request.ts';
 import { Failure } from './messages.ts';
 
-/** `error` concerns the request as a whole, and is usually empty. */
+/**
+ * The data service's answer. For SQL, `json` is the input of `decodeOutputs`, and includes the
+ * errors of single statements. `error` concerns the request as a whole, and is usually empty.
+ */
 export type DataReply =
   | {
       readonly kind: 'results';
@@ -54,10 +57,16 @@ export const failureOf = ({ code, message, applied }: WriteRefusal): Failure =>
 
 const render = renderBits.wanted | renderBits.rows | renderBits.hrana;
 
-/** The stream says this itself, and knows better: a lost step of a transaction commits nothing. */
+/**
+ * Removed from the service's messages, because it could contradict what the stream adds. Whether a
+ * step of a transaction ran may be unknown, while it is certain that nothing was committed.
+ */
 const outcomeClause = /; whether [a-z ]{1,20} applied is not known$/;
 
-/** A result without rows is shorter. It is never withheld, because it may acknowledge a write. */
+/**
+ * A shorter result needs no reservation. That includes the acknowledgment of a write: if a lack of
+ * memory turned it into an error, the client might repeat a write that was applied.
+ */
 const smallResultLength = 256;
 
 /**
@@ -72,11 +81,13 @@ export class DataClient {
   readonly #request: FastifyRequest;
   readonly #caller: Caller;
   readonly #defaults: Defaults;
-  /** For results, and the part of that whose text was sent or dropped. */
+  /** The part of `charge` that `reserve` has taken for results. */
   #reservedBytes = 0;
+  /** How much of that was sent or dropped, and is returned with the next call. See `release`. */
   #spentBytes = 0;
   #turnStartMs = performance.now();
 
+  /** On a WebSocket, `request` is the upgrade, and each message has its own ID and charge. */
   constructor(
     request: FastifyRequest,
     defaults: Defaults = 'libsql',
@@ -89,7 +100,10 @@ export class DataClient {
     this.charge = charge;
   }
 
-  /** A stored text counts against the size limit of the request each time that it is used. */
+  /**
+   * The most SQL that one request may run. A stored text counts each time that it is used, or a
+   * small body could name a large text thousands of times.
+   */
   get sqlCharactersMax(): number {
     return this.#request.server.services.bodies.bytesMax;
   }
@@ -104,26 +118,36 @@ export class DataClient {
     return !this.#request.socket.readable;
   }
 
-  /** This API server, if the user's reads do not need the leader. */
+  /**
+   * This API server, if the user's reads do not need the leader. It then keeps the user's idle
+   * streams too, or each read would call the leader after all, to fetch its stream.
+   */
   get localHolder(): Holder | undefined {
     const { backend } = this.#request.server.services;
     return this.#options(true).prefersThisNode === true ? backend.holder : undefined;
   }
 
-  /** Any member may get the next request of a stream, and one of 1.2 would refuse such a baton. */
+  /**
+   * Whether all members understand a baton that carries a transaction. Any of them may get the
+   * stream's next request, and one that runs 1.2 would report the stream as expired.
+   */
   get mayIssueTransactionBatons(): boolean {
     return this.#request.server.services.backend.view.transactionBatons;
   }
 
-  /** Foreign keys are off in a new stream, as they are in the cluster. */
+  /** Whether the stream follows the cluster's settings, and `db.foreignKeys` is off. */
   get startsWithoutForeignKeys(): boolean {
     return this.#defaults === 'cluster' && !this.#request.server.services.foreignKeys;
   }
 
-  /** The service refuses each statement that runs without them. This tells the client at once. */
+  /**
+   * Returns SQLITE_AUTH, and audits the denial, if this user may not turn foreign keys off. The
+   * service enforces that too, but only for later statements, so the pragma would seem to succeed.
+   */
   checkForeignKeysOff(): Failure | undefined {
     if (this.startsWithoutForeignKeys) return undefined;
-    if (this.#caller.principal()?.tables?.mayDisableForeignKeys !== false) return undefined;
+    const isForbidden = this.#caller.principal()?.tables?.mayDisableForeignKeys === false;
+    if (!isForbidden) return undefined;
     this.#caller.recordDenial('permission_denied');
     const message = 'The table rules of this user do not let it turn foreign keys off';
     return failureOf(refused('permission_denied', message));
@@ -134,17 +158,18 @@ export class DataClient {
     return performance.now() - this.#turnStartMs >= sliceMs;
   }
 
+  /** Lets other requests run, and resolves when it is this user's turn again. */
   async yieldTurn(): Promise<void> {
     await nextSlice(this.#request.state.user);
     this.#turnStartMs = performance.now();
   }
 
-  /** Runs work whose duration depends on the request. */
+  /** Runs work that grows with the request, with pauses. Small work returns without a promise. */
   inSlices<Result>(work: Sliced<Result>): Result | Promise<Result> {
     return inSlices(this.#request.state.user, work);
   }
 
-  /** Reserves memory for a result until `release`. False if there is not enough. */
+  /** Reserves memory for `length` characters until `release`. False if there is not enough. */
   reserve(length: number): boolean {
     if (length < smallResultLength) return true;
     if (!this.charge.keep(length)) return false;
@@ -160,7 +185,12 @@ export class DataClient {
     this.#spentBytes += bytes;
   }
 
-  /** @param hasUserLevel a read outside a transaction, whose level is in the user's rules */
+  /**
+   * Calls the data service. An error of the call becomes a reply of the kind `refused`.
+   *
+   * @param hasUserLevel whether the read level that the user has chosen applies, which may let a
+   *   follower answer. Leave it off for what may write, or must see the leader's state.
+   */
   send(request: DataRequest, hasUserLevel = false): Promise<DataReply> {
     const { data } = this.#request.server.services;
     return this.#replyOf(data.run(this.#caller, request, this.#options(hasUserLevel)));
@@ -189,11 +219,16 @@ export class DataClient {
     };
   }
 
-  async #replyOf(result: Promise<DataResult>): Promise<DataReply> {
+  #releaseSpentBytes(): void {
+    // More can be spent than was reserved: small results, and the JSON around results.
     const releasedBytes = Math.min(this.#spentBytes, this.#reservedBytes);
     this.charge.release(releasedBytes);
     this.#reservedBytes -= releasedBytes;
     this.#spentBytes = 0;
+  }
+
+  async #replyOf(result: Promise<DataResult>): Promise<DataReply> {
+    this.#releaseSpentBytes();
     try {
       const { json: bytes, error, rest } = await result;
       const json = bufferOf(bytes);
@@ -202,7 +237,8 @@ export class DataClient {
       return { kind: 'results', json, error, rest: { next, close: () => rest.close() } };
     } catch (error) {
       const { code, message, applied = 'no' } = errorResponseFrom(error);
-      // A message can quote long names, and is kept until the response like any result.
+      // A message can quote long names, and stays in memory until the response is sent. Unless it
+      // is charged like a result, a batch of failing statements could exceed the memory budget.
       const kept = this.reserve(message.length) ? message : message.slice(0, smallResultLength);
       return { kind: 'refused', code, message: kept.replace(outcomeClause, ''), applied };
     }

@@ -2,7 +2,11 @@
 // The conditions of a batch are evaluated here and never enter the log.
 //
 // Responses are generated in pieces. Rows are read only as fast as a transport takes them, and a
-// transport that stops early must call the generator's `return`, as `for await` does.
+// transport that stops early must call the generator's `return`, as `for await` does. Otherwise an
+// unfinished read would keep its reader's snapshot.
+//
+// `closesNext` says that the client closes the stream after a request, with no SQL in between. A
+// script can then run as one write, and a pragma at the end of the request would have no effect.
 
 import { responseSliceBytes } from '#http/limits.ts';
 import { unreachable } from '#invariant.ts';
@@ -20,7 +24,7 @@ import {
   type SqlSource,
   type StreamRequest,
 } from './messages.ts';
-import { emptyOutput, isLast, type Output, renderEntries, renderResult } from './results.ts';
+import { emptyOutput, interruptedResultEnd, isLast, type Output, renderEntries, renderResult } from './results.ts';
 import { joinStatements, noOperation, parameterNames, type ClassifiedSql, splitSql } from './sql-text.ts';
 import type { BoundSql, PendingStep, Series, Stream } from './stream.ts';
 
@@ -28,7 +32,7 @@ import type { BoundSql, PendingStep, Series, Stream } from './stream.ts';
 export interface Envelope {
   /** The first members of the message, each with a trailing comma. */
   readonly members: string;
-  /** The values of `type`. */
+  /** The `type` of the message after a success, and after a failure. */
   readonly ok: string;
   readonly error: string;
 }
@@ -40,11 +44,12 @@ type StepOutput = readonly [step: number, output: Output];
 
 type Outputs = Series<Output>;
 
-/** How each step of a batch has ended so far. */
-type Outcomes = readonly ('ok' | 'error' | undefined)[];
+/** How a step of a batch has ended. */
+type StepOutcome = 'ok' | 'error' | 'skipped';
 
 interface BoundStep {
   readonly condition: Condition | undefined;
+  /** A failure to parse or bind is kept, because it counts only if the step's condition holds. */
   readonly statement: BoundSql | Failure;
   readonly wantRows: boolean;
 }
@@ -61,19 +66,29 @@ const tooManyScripts = new Failure(
   'SQLITE_BUSY',
   'Too many long scripts and unread results are in progress; try again',
 );
-/** The memory of one statement of a script, whose text may have only two characters. */
+/**
+ * The memory of one parsed statement. Its text may have only two characters, so the charge for the
+ * request's body does not cover a script of many.
+ */
 const parsedStatementBytes = 100;
 const tooMuchSql = (charactersMax: number): Failure =>
   new Failure(
     'BODY_TOO_LARGE',
     `One request may run at most ${charactersMax} characters of SQL, counting a stored text each time it is used; split it`,
   );
-/** `drizzle-kit push` would go on to rebuild a table on other streams, and lose its child rows. */
+/**
+ * Refuses the pragma as the last statement of a stream. If it succeeded, `drizzle-kit push` would
+ * go on to rebuild a table on other streams, where dropping the old one deletes its child rows.
+ */
 const foreignKeysOffIneffective = new Failure(
   'SQLITE_AUTH',
   'PRAGMA foreign_keys=OFF ends with its stream, so later statements would still cascade deletes; use migrate(), executeMultiple() or executescript(), or drizzle-kit generate and migrate instead of push',
 );
 
+/**
+ * Serves one HTTP request, or one request on a WebSocket. Limits on SQL apply to all of that.
+ * Errors of statements become part of the response. Methods throw only what `Stream` does.
+ */
 export class Interpreter {
   readonly #stream: Stream;
   readonly #client: DataClient;
@@ -84,8 +99,8 @@ export class Interpreter {
   #sqlCharacters = 0;
   /** Set once the request has exceeded a limit on its size. */
   #tooLarge: Failure | undefined;
-  /** The steps of the cursor, and how many of them have begun. */
   #cursorSteps: readonly BoundStep[] = [];
+  /** How many of `#cursorSteps` have yielded an entry or were skipped. */
   #begunSteps = 0;
 
   constructor(stream: Stream, client: DataClient) {
@@ -104,8 +119,13 @@ export class Interpreter {
   }
 
   /**
-   * Yields a JSON message for each request, after `text`. Its `type` comes last, so that it can
-   * still fail after some rows were sent. Short pieces are joined, because each costs promises.
+   * Runs the requests, and yields their JSON messages with commas between them. The `type` of a
+   * message comes last, so that a request can still fail after some of its rows were sent. Short
+   * pieces are joined, because each `yield` allocates promises.
+   *
+   * @param closesNext gets the index of a request
+   * @param text precedes the first message
+   * @param tail for a pipeline: gives the members after the array of messages, once all have run
    */
   async *respond(
     requests: readonly StreamRequest[],
@@ -116,7 +136,7 @@ export class Interpreter {
   ): AsyncGenerator<string> {
     for (const [at, request] of requests.entries()) {
       if (this.#client.isTurnOver) await this.#client.yieldTurn();
-      text += `${at > 0 ? ',' : ''}{${members}`;
+      text += at === 0 ? `{${members}` : `,{${members}`;
       let hasBegun = false;
       let failure: Failure | undefined;
       for await (const part of this.run(request, closesNext(at))) {
@@ -150,7 +170,7 @@ export class Interpreter {
     }
   }
 
-  /** The steps of the cursor that follow its last entry. */
+  /** The steps of the cursor that have not begun, from which `Stream.batonBefore` predicts. */
   get pendingSteps(): readonly PendingStep[] {
     return this.#cursorSteps.slice(this.#begunSteps).map((step) => ({
       sql: sqlOf(step) ?? noOperation,
@@ -159,8 +179,9 @@ export class Interpreter {
   }
 
   /**
-   * Yields the fields of the response that follow `type`, each with a leading comma. A failure
-   * comes last, and voids the fields before it.
+   * Runs a request, and yields the fields of its response that follow `type`, as pieces of JSON.
+   * Each field has a leading comma. If a failure follows, the request has failed, whatever came
+   * before.
    */
   run(request: StreamRequest, closesNext: boolean): Series<JsonOrFailure> {
     const closed = request.type === 'close' ? undefined : this.#stream.closedError;
@@ -186,11 +207,14 @@ export class Interpreter {
     if (closesNext && disablesForeignKeys(statement.sql)) return yield foreignKeysOffIneffective;
     let hasBegun = false;
     const outputs = this.#stream.execute(statement);
-    for await (const output of source.wantRows ? outputs : this.#applyWantRows(outputs, [source])) {
+    const wanted = source.wantRows ? outputs : this.#applyWantRows(outputs, [source]);
+    for await (const output of wanted) {
       if (output instanceof Failure) {
-        if (hasBegun) yield ']}';
+        if (hasBegun) yield interruptedResultEnd;
         yield output;
-      } else yield `${hasBegun ? '' : ',"result":'}${renderResult(output)}`;
+      } else {
+        yield hasBegun ? renderResult(output) : `,"result":${renderResult(output)}`;
+      }
       hasBegun = true;
     }
   }
@@ -223,6 +247,7 @@ export class Interpreter {
     }
   }
 
+  /** Parses and binds all steps first, so that a batch beyond a limit fails before any has run. */
   *#bindBatch(
     batchSteps: readonly BatchStep[],
     closesNext: boolean,
@@ -233,11 +258,12 @@ export class Interpreter {
       const charactersBefore = this.#sqlCharacters;
       const bound = yield* this.#bind(statement);
       steps.push({ condition, statement: bound, wantRows: statement.wantRows });
-      const tokens = (this.#sqlCharacters - charactersBefore) >> 2;
-      if (pace.isDue(1 + tokens + statement.namedArgs.length)) yield;
+      const estimatedTokens = (this.#sqlCharacters - charactersBefore) >> 2;
+      if (pace.isDue(1 + estimatedTokens + statement.namedArgs.length)) yield;
       if (this.#tooLarge !== undefined) return this.#tooLarge;
     }
-    // If only this step failed, a migration would continue with foreign keys on.
+    // A denied `PRAGMA foreign_keys=OFF` fails the whole batch. If only its own step failed, a
+    // migration would continue with foreign keys on, and dropping a table would delete child rows.
     const needsForeignKeysOff = steps.some((step) => disablesForeignKeys(sqlOf(step)));
     const denial = needsForeignKeysOff ? this.#client.checkForeignKeysOff() : undefined;
     if (denial !== undefined) return denial;
@@ -245,35 +271,47 @@ export class Interpreter {
     return steps;
   }
 
+  /**
+   * Runs the steps whose conditions hold. One round of the loop can run several (see `#outputsOf`),
+   * so the number of outcomes serves as the index of the current step.
+   */
   async *#runBatch(steps: readonly BoundStep[]): AsyncGenerator<StepOutput> {
-    const outcomes: Outcomes[number][] = [];
+    const outcomes: StepOutcome[] = [];
     for (let step = steps[0]; step !== undefined; step = steps[outcomes.length]) {
       if (this.#client.isTurnOver) await this.#client.yieldTurn();
       if (step.condition !== undefined && !this.#evaluate(step.condition, outcomes)) {
-        outcomes.push(undefined);
+        outcomes.push('skipped');
         continue;
       }
+
       const first = outcomes.length;
       const transaction = this.#stream.isAutocommit ? batchTransactionAt(steps, first) : undefined;
       const next = stepAfterBegin(steps, first);
-      const outputs = this.#outputsOf(step, next, transaction);
-      const keepsAll = transaction === undefined && next === undefined && step.wantRows;
-      const wanted = keepsAll
-        ? outputs
-        : this.#applyWantRows(outputs, transaction?.steps ?? steps.slice(first, first + 2));
-      for await (const output of wanted) {
+      let outputs = this.#outputsOf(step, next, transaction);
+      if (transaction !== undefined) outputs = this.#applyWantRows(outputs, transaction.steps);
+      else if (next !== undefined || !step.wantRows)
+        outputs = this.#applyWantRows(outputs, steps.slice(first, first + 2));
+      for await (const output of outputs) {
         yield [outcomes.length, output];
         if (isLast(output)) outcomes.push(output instanceof Failure ? 'error' : 'ok');
       }
       if (transaction === undefined) continue;
-      const isRolledBack = outcomes.length > first + 1 && outcomes.at(-1) === 'error';
-      while (outcomes.length < first + transaction.steps.length) outcomes.push(undefined);
-      if (isRolledBack) yield [outcomes.length, emptyOutput];
-      outcomes.push(isRolledBack ? 'ok' : undefined);
+
+      // The transaction ran as one request, which has undone itself if it failed. Its ROLLBACK step
+      // would find nothing to roll back, so it gets the result that the client expects instead.
+      const hasPassedBegin = outcomes.length > first + 1;
+      const isRolledBack = hasPassedBegin && outcomes.at(-1) === 'error';
+      const rollbackStep = first + transaction.steps.length;
+      while (outcomes.length < rollbackStep) outcomes.push('skipped');
+      if (isRolledBack) yield [rollbackStep, emptyOutput];
+      outcomes.push(isRolledBack ? 'ok' : 'skipped');
     }
   }
 
-  /** The outputs of one step and perhaps of `next`, or of a whole transaction. */
+  /**
+   * Runs as much as one call to the leader can: a whole `transaction`, or BEGIN with the `next`
+   * statement, or else the one step. Every further call would keep other writes waiting.
+   */
   #outputsOf(
     { statement }: BoundStep,
     next: BoundSql | undefined,
@@ -289,7 +327,10 @@ export class Interpreter {
     return this.#stream.executeAtomically(bound, transaction.readOnly);
   }
 
-  /** Drops the rows of the statements whose rows are not wanted. */
+  /**
+   * Drops the rows of statements with `want_rows: false`. All parts of such a result become one,
+   * with the columns of the first and the counts of the last.
+   */
   async *#applyWantRows(
     outputs: Outputs,
     statements: readonly { readonly wantRows: boolean }[],
@@ -308,7 +349,7 @@ export class Interpreter {
     }
   }
 
-  #evaluate(condition: Condition, results: Outcomes): boolean {
+  #evaluate(condition: Condition, results: readonly StepOutcome[]): boolean {
     switch (condition.type) {
       case 'ok':
       case 'error':
@@ -326,7 +367,7 @@ export class Interpreter {
     }
   }
 
-  /** Stops at the first error, like sqlite3_exec(). */
+  /** Runs a script and discards its rows. It stops at the first error, like sqlite3_exec(). */
   async #runSequence(source: SqlSource, closesNext: boolean): Promise<Failure | undefined> {
     const statements = await this.#client.inSlices(this.#parse(source));
     if (statements instanceof Failure) return statements;
@@ -343,6 +384,7 @@ export class Interpreter {
     return undefined;
   }
 
+  /** Returns the statements of a text, and counts them against the limits of the request. */
   *#parse(source: SqlSource): Sliced<readonly ClassifiedSql[] | Failure> {
     if (this.#tooLarge !== undefined) return this.#tooLarge;
     const text = typeof source === 'string' ? source : this.#stream.storedSql(source);
@@ -355,6 +397,7 @@ export class Interpreter {
     const known = this.#parsed.get(text);
     const statements = known ?? (yield* splitSql(text));
     this.#statementCount += statements.length;
+    // Only scripts are charged. One statement for each text is in proportion to the request's body.
     const newBytes = known === undefined ? (statements.length - 1) * parsedStatementBytes : 0;
     if (this.#statementCount > statementsMax) this.#tooLarge = tooManyStatements;
     else if (newBytes > 0 && !this.#client.charge.keep(newBytes)) this.#tooLarge = tooManyScripts;
@@ -369,6 +412,7 @@ export class Interpreter {
     return names;
   }
 
+  /** Parses one statement, and puts its named arguments in the order of its parameters. */
   *#bind({ sql: source, args, namedArgs }: HranaStatement): Sliced<BoundSql | Failure> {
     const sql = onlyStatementOf(yield* this.#parse(source));
     if (sql instanceof Failure) return sql;
@@ -376,11 +420,9 @@ export class Interpreter {
     const byName = new Map(namedArgs);
     const values: Value[] = [];
     for (const [at, name] of (yield* this.#parametersOf(sql)).entries()) {
-      const key =
-        name === null
-          ? undefined
-          : [name, name.slice(1)].find((candidate) => byName.has(candidate));
-      const value = key === undefined ? args[at] : byName.get(key);
+      const named = name === null ? undefined : namedValue(byName, name);
+      // Not `??`, which would take SQL's NULL for a missing value.
+      const value = named === undefined ? args[at] : named;
       if (value === undefined)
         return new Failure('ARGS_INVALID', `Parameter ${at + 1} has no value`);
       values.push(value);
@@ -388,6 +430,10 @@ export class Interpreter {
     return { sql, args: values };
   }
 }
+
+/** The argument for a parameter such as `:id`, which a client may also send as `id`. */
+const namedValue = (byName: ReadonlyMap<string, Value>, name: string): Value | undefined =>
+  byName.has(name) ? byName.get(name) : byName.get(name.slice(1));
 
 /**
  * Recognizes `rollback()` of Python's client. That client keeps its baton after an HTTP error, so
@@ -401,9 +447,13 @@ export const isFinalRollback = ([first, ...others]: readonly StreamRequest[]): b
   );
 };
 
-/** Whether `closesNext` can change how a request runs. */
+/**
+ * Whether `closesNext` can change how a request runs. A WebSocket has to wait for the next message
+ * to know that value, which would needlessly delay all other requests.
+ */
 export function* dependsOnClose(request: StreamRequest): Sliced<boolean> {
-  if (request.type !== 'execute' && request.type !== 'batch') return request.type === 'sequence';
+  if (request.type === 'sequence') return true;
+  if (request.type !== 'execute' && request.type !== 'batch') return false;
   const last = request.type === 'batch' ? request.steps.at(-1) : request;
   const text = String(last?.statement.sql);
   return /foreign_keys/i.test(text) && disablesForeignKeys((yield* splitSql(text))[0]);
@@ -428,7 +478,10 @@ const disablesForeignKeys = (sql: ClassifiedSql | undefined): boolean =>
 const sqlOf = (step: BoundStep | undefined): ClassifiedSql | undefined =>
   step === undefined || step.statement instanceof Failure ? undefined : step.statement.sql;
 
-/** A write and the ordinary statements after it become one text, and so one log entry. */
+/**
+ * Joins each write with the reads and writes that follow it. Otherwise every statement of a long
+ * script would be a call to the leader and, outside a transaction, a log entry.
+ */
 const withWritesJoined = (statements: readonly ClassifiedSql[]): readonly ClassifiedSql[] => {
   const groups: ClassifiedSql[][] = [];
   for (const sql of statements) {
@@ -441,12 +494,15 @@ const withWritesJoined = (statements: readonly ClassifiedSql[]): readonly Classi
 };
 
 /**
- * A script that ends its stream becomes one write, including its transactions. It keeps its TEMP
- * tables, and does not hold the writer. An entry has one foreign key setting, so that pragma may
- * only precede or follow the writes. Undefined if the script has another shape.
+ * Joins a script that ends its stream into one write, including its BEGINs and COMMITs. Sent in
+ * parts, it would lose its TEMP tables between them, and hold the writer across round trips.
+ *
+ * @returns the leading reads and pragmas, the joined write, and the trailing reads and pragmas.
+ *   Undefined if nothing writes, or if a statement that only the stream can run is in the way.
  */
 const withScriptJoined = (statements: readonly ClassifiedSql[]): readonly ClassifiedSql[] | undefined => {
   const hasEffect = ({ kind }: ClassifiedSql): boolean => kind !== 'read' && kind !== 'setting';
+  // SQLite does not know READONLY, and a log entry has one setting for foreign keys throughout.
   const needsStream = (sql: ClassifiedSql): boolean =>
     sql.kind === 'malformed' ||
     (sql.kind === 'begin' && sql.readOnly) ||
@@ -478,16 +534,21 @@ const batchTransactionAt = (
   if (begin?.kind !== 'begin') return undefined;
   for (let at = first + 1; requiresSuccessOf(at - 1, steps[at]?.condition); at++) {
     const kind = sqlOf(steps[at])?.kind;
+    // A step that could not be bound has no kind. `#outputsOf` fails the transaction for it.
     if (kind === undefined || kind === 'read' || kind === 'write' || kind === 'setting') continue;
-    const rollbackCondition = steps[at + 1]?.condition;
-    if (kind !== 'commit' || sqlOf(steps[at + 1])?.kind !== 'rollback') break;
-    if (rollbackCondition?.type !== 'not' || !requiresSuccessOf(at, rollbackCondition.cond)) break;
+    if (kind !== 'commit' || !isRollbackUnlessSuccessOf(at, steps[at + 1])) return undefined;
     return { steps: steps.slice(first, at + 1), readOnly: begin.readOnly };
   }
   return undefined;
 };
 
-/** If a step takes the writer, the statement that is certain to run once that has succeeded. */
+const isRollbackUnlessSuccessOf = (commitStep: number, step: BoundStep | undefined): boolean =>
+  sqlOf(step)?.kind === 'rollback' && step?.condition?.type === 'not' && requiresSuccessOf(commitStep, step.condition.cond);
+
+/**
+ * If step `at` is a BEGIN that takes the writer, returns the statement that can be sent with it.
+ * The leader evaluates no conditions, so that statement must be certain to run once BEGIN succeeds.
+ */
 const stepAfterBegin = (steps: readonly BoundStep[], at: number): BoundSql | undefined => {
   const begin = sqlOf(steps[at]);
   const next = steps[at + 1];
@@ -501,7 +562,10 @@ const stepAfterBegin = (steps: readonly BoundStep[], at: number): BoundSql | und
 const requiresTransaction = (condition: Condition): boolean =>
   condition.type === 'not' && condition.cond.type === 'is_autocommit';
 
-/** Clients of version 3 add "and not in autocommit mode", which always holds after a success. */
+/**
+ * Whether a condition means "if `step` has succeeded". Clients of version 3 add "and not in
+ * autocommit mode", which changes nothing: after a successful step the transaction is still open.
+ */
 const requiresSuccessOf = (step: number, condition: Condition | undefined): boolean => {
   if (condition?.type !== 'and') return condition?.type === 'ok' && condition.step === step;
   const [first, ...others] = condition.conds;
@@ -521,8 +585,8 @@ async function* batchField(
 ): AsyncGenerator<JsonOrFailure> {
   const errors = Array<string>(stepCount).fill('null');
   let interruption: Failure | undefined;
+  // The number of elements of `step_results` so far. A skipped or failed step has null there.
   let begunSteps = 0;
-  const elementsBefore = (step: number): string => 'null,'.repeat(step - begunSteps);
   yield ',"result":{"step_results":[';
   for await (const [step, output] of outputs) {
     const hasBegun = step < begunSteps;
@@ -530,14 +594,17 @@ async function* batchField(
       errors[step] = JSON.stringify(output);
       if (!hasBegun) continue;
       interruption ??= output;
-      yield ']}';
+      yield interruptedResultEnd;
     } else if (hasBegun) yield renderResult(output);
     else {
-      yield `${begunSteps > 0 ? ',' : ''}${elementsBefore(step)}${renderResult(output)}`;
+      const separator = begunSteps > 0 ? ',' : '';
+      const nullsBefore = 'null,'.repeat(step - begunSteps);
+      yield `${separator}${nullsBefore}${renderResult(output)}`;
       begunSteps = step + 1;
     }
   }
-  const lastElements = ',null'.repeat(stepCount - begunSteps).slice(begunSteps > 0 ? 0 : 1);
+  const nullsAfter = ',null'.repeat(stepCount - begunSteps);
+  const lastElements = begunSteps > 0 ? nullsAfter : nullsAfter.slice(','.length);
   yield `${lastElements}],"step_errors":[${errors.join()}]}`;
   if (interruption !== undefined) yield interruption;
 }

@@ -14,14 +14,16 @@ import { Pace, type Sliced } from '#protocol/sliced.ts';
 /** SQL text, or the id under which the stream has stored it. */
 export type SqlSource = string | number;
 
+/** Hrana's Stmt, with decoded values: an integer is a bigint, and a float is a number. */
 export interface HranaStatement {
   readonly sql: SqlSource;
   readonly args: readonly Value[];
-  /** A name may lack its prefix. */
+  /** Names and their values. A client may omit a name's prefix (`:`, `@` or `$`). */
   readonly namedArgs: readonly (readonly [string, Value])[];
   readonly wantRows: boolean;
 }
 
+/** Whether a step of a batch runs. `step` is the index of an earlier one, counted from 0. */
 export type Condition =
   | { readonly type: 'ok' | 'error'; readonly step: number }
   | { readonly type: 'not'; readonly cond: Condition }
@@ -33,6 +35,7 @@ export interface BatchStep {
   readonly statement: HranaStatement;
 }
 
+/** A validated request on a stream, from either transport. */
 export type StreamRequest =
   | { readonly type: 'close' }
   | { readonly type: 'get_autocommit' }
@@ -53,11 +56,11 @@ export class Failure {
   }
 }
 
-/** The failure of a request as a whole. */
+/** Converts an error that fails a request as a whole, such as a bad login or a malformed body. */
 export const requestFailure = ({ code, message }: { code: ErrorCode; message: string }): Failure =>
   new Failure(code === 'unauthenticated' ? 'UNAUTHORIZED' : code.toUpperCase(), message);
 
-/** Members of a response as JSON text, or an error. */
+/** A piece of a response as JSON text, or the error that takes its place. */
 export type JsonOrFailure = string | Failure;
 
 /** Clients send null for an absent field, or omit it. */
@@ -77,7 +80,8 @@ const value = taggedUnion([
     type: Type.Literal('integer'),
     value: Type.String({ format: 'int64', title: 'a decimal string within 64 bits' }),
   }),
-  // The Go client omits an empty `base64`. A blob in `value` must not be taken for an empty one.
+  // The Go client omits an empty `base64`, so that is optional. `value` is declared for `valueFrom`
+  // to refuse it: a blob that was sent under that key would silently be stored as an empty one.
   Type.Object({
     type: Type.Literal('blob'),
     base64: optional(Type.String()),
@@ -106,12 +110,14 @@ const condition = Type.Unsafe<Condition>({
   ]),
 });
 
-// The errors of the first alternative are reported.
+// A union reports the errors of its first alternative. With null first, the error for any malformed
+// condition would be that it is not null.
 const step = Type.Object({
   condition: Type.Optional(Type.Union([condition, Type.Null()])),
   stmt: statement,
 });
 
+/** `stepsFrom` validates the steps in slices. All at once, they would stall other requests. */
 const batch = Type.Object({ steps: deferredList(step, statementsMax) });
 
 /** The requests of both transports. `stream` has the fields that name a stream. */
@@ -127,6 +133,7 @@ const commonRequests = <Fields extends Type.TProperties>(stream: Fields) =>
 
 const request = taggedUnion([...commonRequests({}), Type.Object({ type: Type.Literal('close') })]);
 
+/** The `request` of a message on a WebSocket. */
 export const socketRequest = taggedUnion([
   ...commonRequests({ stream_id: int32 }),
   Type.Object({ type: Type.Enum(['open_stream', 'close_stream']), stream_id: int32 }),
@@ -135,11 +142,14 @@ export const socketRequest = taggedUnion([
   Type.Object({ type: Type.Literal('close_cursor'), cursor_id: int32 }),
 ]);
 
-/** Leaves the request to `socketRequest`, so that a malformed one can be answered. */
+/**
+ * A message on a WebSocket. One that fails this schema closes the socket, so its request is checked
+ * separately, with `socketRequest`: a malformed one then gets an error under its `request_id`.
+ */
 export const socketMessage = taggedUnion([
   Type.Object({
     type: Type.Literal('hello'),
-    // `maxLength` would count all characters of a longer string.
+    // A pattern gives up at the limit. `maxLength` would count all characters of a huge string.
     jwt: optional(Type.String({ pattern: `^[^]{0,${headerBytesMax}}$`, title: 'a shorter token' })),
   }),
   Type.Object({
@@ -159,13 +169,22 @@ export const cursorBody = Type.Object({ baton, batch });
 export const executeBody = Type.Object({ stmt: statement });
 export const batchBody = Type.Object({ batch });
 
-/** Returns a stored text. An id without one is left for the stream to look up. */
+/**
+ * Returns a text that a WebSocket has stored. Over HTTP the stream looks IDs up when they are used,
+ * because the same pipeline may store the text first. It also reports unknown IDs for both.
+ */
 type LookUp = (id: number) => string | undefined;
 
 const malformed = (subject: string, expected: string): CodedError =>
   new CodedError('bad_request', `Malformed Hrana request: ${subject} must be ${expected}`);
 
-/** Checks what the schema cannot. @throws CodedError `bad_request` */
+/**
+ * Converts a request that has passed its schema.
+ *
+ * @param path the request's place in the body, as a JSON pointer, for error messages
+ * @throws CodedError `bad_request` for a malformed step or blob, a condition that names no earlier
+ *   step, or a statement without exactly one of `sql` and `sql_id`
+ */
 export function* requestFrom(
   json: Type.Static<typeof request>,
   lookUp?: LookUp,
@@ -223,6 +242,7 @@ export function* stepsFrom(
   return steps;
 }
 
+/** The work of converting a request, for a `Pace`. */
 const itemsOfRequest = (converted: StreamRequest): number => {
   if (converted.type === 'execute') return itemsOfStatement(converted.statement);
   if (converted.type !== 'batch') return 1;
@@ -278,10 +298,12 @@ const valueFrom = (json: Type.Static<typeof value>): Value => {
   if (json.type === 'null') return null;
   if (json.type === 'integer') return BigInt(json.value);
   if (json.type !== 'blob') return json.value;
-  // Padding is optional. Node's decoder would silently skip invalid characters.
-  const unpadded = (json.base64 ?? '').replace(/={1,2}$/, '');
   const isMisplaced = typeof json.base64 !== 'string' && (json.value ?? null) !== null;
-  if (isMisplaced || /[^A-Za-z\d+/]/.test(unpadded) || unpadded.length % 4 === 1) {
+  const unpadded = (json.base64 ?? '').replace(/={1,2}$/, '');
+  // Node's decoder would silently skip both of these, and a damaged blob would be stored.
+  const hasInvalidCharacter = /[^A-Za-z\d+/]/.test(unpadded);
+  const hasIncompleteByte = unpadded.length % 4 === 1;
+  if (isMisplaced || hasInvalidCharacter || hasIncompleteByte) {
     throw malformed('the base64 of a blob', 'valid base64');
   }
   return Buffer.from(unpadded, 'base64');

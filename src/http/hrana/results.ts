@@ -1,5 +1,11 @@
-// The results of statements, as fields. Readers, the writer and other nodes deliver them as one
-// text (db/sqlite/hrana-results.ts), and only this module knows how to take that apart.
+// Decodes the results that readers, the writer and other nodes deliver, and renders them for
+// clients. They arrive as one line for each statement (db/sqlite/hrana-results.ts):
+//
+//   {"cols":[...],"rows":[ROW,ROW],"affected_row_count":0,"last_insert_rowid":null}
+//   ,{"message":"...","code":"..."}
+//
+// A large result is cut into chunks after any row, so a chunk need not be valid JSON. Rows stay
+// text: they are already what the client needs, and would take far more memory as objects.
 import { largeResponseBytes } from '#http/limits.ts';
 import { splitJsonElements } from '#http/sliced-json.ts';
 import { itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
@@ -8,7 +14,7 @@ import { Failure } from './messages.ts';
 /** The last members of Hrana's StmtResult. */
 export interface Counts {
   readonly affected_row_count: number;
-  /** A decimal integer. */
+  /** A decimal integer of 64 bits, or null if the statement reported none. */
   readonly last_insert_rowid: string | null;
 }
 
@@ -36,16 +42,22 @@ export const emptyOutput: ResultPart = {
 export const isLast = (output: Output): boolean =>
   output instanceof Failure || output.counts !== undefined;
 
-// These cannot occur inside a string, where quotes are escaped.
+// The fixed text around the columns and rows. No name or value can imitate it, because the quotes
+// would be escaped inside a JSON string.
 const colsKey = '{"cols":';
 const rowsKey = ',"rows":[';
-const countsKey = '],"affected_row_count":';
+const rowsClose = '],';
+const countsKey = `${rowsClose}"affected_row_count":`;
+const failureKey = '{"message"';
 
 const newline = 0x0a;
+const outputSeparator = '\n,';
 
 /**
- * Takes a chunk apart. It may continue the last result of the one before it. Each output is decoded
- * by itself, because a substring would keep the whole chunk in memory.
+ * Returns the outputs in a chunk. The first may continue a result of the previous chunk, and the
+ * last may be continued by the next.
+ *
+ * @param admit reserves memory for an output, and returns it or the failure that replaces it
  */
 export function* decodeOutputs(
   json: Buffer,
@@ -54,41 +66,52 @@ export function* decodeOutputs(
   const outputs: Output[] = [];
   const pace = new Pace();
   for (let start = 0; start < json.length; ) {
-    // Each complete output ends with a newline, and a comma precedes the next.
-    const found = json.indexOf(newline, start);
-    const end = found < 0 ? json.length : found;
+    const newlineAt = json.indexOf(newline, start);
+    const isComplete = newlineAt >= 0;
+    const end = isComplete ? newlineAt : json.length;
+    // If the chunk were decoded as one string, any substring would keep all of it in memory.
     const text = json.toString('utf8', start, end);
-    if (text !== '') outputs.push(admit(decodeOutput(text, found >= 0)));
-    start = end + 2;
+    if (text !== '') outputs.push(admit(decodeOutput(text, isComplete)));
+    start = end + outputSeparator.length;
     if (pace.isDue(itemsOfText(text))) yield;
   }
   return outputs;
 }
 
-/** The columns may be kept until the last part, and must not keep a long first one in memory. */
+/**
+ * In V8 a substring keeps its source in memory. The columns may be needed until a result's last
+ * part, long after the rows of the first were released, so they are copied out of a large text.
+ */
 const colsOf = (text: string, end: number): string => {
   const cols = text.slice(colsKey.length, end);
   return text.length > largeResponseBytes ? structuredClone(cols) : cols;
 };
 
 const decodeOutput = (text: string, isComplete: boolean): Output => {
-  if (text.startsWith('{"message"')) {
+  if (text.startsWith(failureKey)) {
     const { code, message } = JSON.parse(text) as Failure;
     return new Failure(code, message);
   }
-  const colsEnd = text.startsWith(colsKey) ? text.indexOf(rowsKey) : undefined;
-  const rowsEnd = isComplete ? text.lastIndexOf(countsKey) : undefined;
-  return {
-    cols: colsEnd === undefined ? undefined : colsOf(text, colsEnd),
-    rows: text.slice(colsEnd === undefined ? 0 : colsEnd + rowsKey.length, rowsEnd),
-    counts: rowsEnd === undefined ? undefined : JSON.parse(`{${text.slice(rowsEnd + 2)}`),
-  };
+  let cols: string | undefined;
+  let rowsStart = 0;
+  if (text.startsWith(colsKey)) {
+    const colsEnd = text.indexOf(rowsKey);
+    cols = colsOf(text, colsEnd);
+    rowsStart = colsEnd + rowsKey.length;
+  }
+  if (!isComplete) return { cols, rows: text.slice(rowsStart), counts: undefined };
+  const rowsEnd = text.lastIndexOf(countsKey);
+  const counts = JSON.parse(`{${text.slice(rowsEnd + rowsClose.length)}`) as Counts;
+  return { cols, rows: text.slice(rowsStart, rowsEnd), counts };
 };
 
 const countMembers = ({ affected_row_count: changes, last_insert_rowid: rowid }: Counts): string =>
   `"affected_row_count":${changes},"last_insert_rowid":${JSON.stringify(rowid)}`;
 
-/** The texts of all parts of a result form a StmtResult. */
+/** Closes a StmtResult that fails after some of its rows, so that the response stays valid JSON. */
+export const interruptedResultEnd = ']}';
+
+/** Renders one part. The texts of all parts of a result, concatenated, are a StmtResult in JSON. */
 export const renderResult = ({ cols, rows, counts }: ResultPart): string => {
   const head = cols === undefined ? '' : colsKey + cols + rowsKey;
   return counts === undefined ? head + rows : `${head}${rows}],${countMembers(counts)}}`;

@@ -34,7 +34,7 @@ import {
 } from './messages.ts';
 import { ExpiredBaton, Stream } from './stream.ts';
 
-/** Writes and transactions need further permissions, which the stream checks per statement. */
+/** Writes and transactions need further permissions, which the data service checks in each call. */
 const config = { permissions: ['query'], mutates: true, hrana: true } as const;
 
 const failed = closedObject(
@@ -104,6 +104,11 @@ const streamExpired = new Failure(
   "The stream has expired: its baton is unknown, already used or another user's, or the leader has changed. Nothing of this request ran; open a new stream",
 );
 
+/**
+ * Serves `/v1`, `/v2`, `/v3` and `/db/pipeline`. From version 2 on, the error of a statement is
+ * part of a response with status 200. A request that fails as a whole gets an error status and `{
+ * message, code, error }`, such as 400 and STREAM_EXPIRED for a baton that is not valid.
+ */
 export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.setErrorHandler(async (error, _request, reply) => {
     if (error instanceof ExpiredBaton) return sendFailure(reply.code(400), streamExpired);
@@ -112,10 +117,10 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
   });
 
   app.post('/v1/execute', { config, schema: executeSchema }, async ({ body }, reply) =>
-    serveAlone(reply, await converted(reply, requestFrom({ type: 'execute', stmt: body.stmt }))),
+    serveVersion1(reply, await converted(reply, requestFrom({ type: 'execute', stmt: body.stmt }))),
   );
   app.post('/v1/batch', { config, schema: batchSchema }, async ({ body }, reply) =>
-    serveAlone(reply, await converted(reply, requestFrom({ type: 'batch', batch: body.batch }))),
+    serveVersion1(reply, await converted(reply, requestFrom({ type: 'batch', batch: body.batch }))),
   );
 
   for (const version of ['/v2', '/v3']) {
@@ -136,7 +141,9 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
     );
   }
 
-  // A route of its own, because an older node would ignore a parameter, and cascade deletes.
+  // The cluster's defaults have a route of their own, and not a parameter of `/v3/pipeline`. An
+  // older node would ignore that parameter and turn foreign keys on, so that a DELETE could
+  // cascade.
   app.post('/db/pipeline', { config, schema: shellSchema }, async ({ body }, reply) => {
     const { baton = null } = body;
     const requests = await converted(reply, requestsFrom(body.requests));
@@ -161,11 +168,15 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
 const converted = <Result>({ request }: FastifyReply, conversion: Sliced<Result>) =>
   inSlices(request.state.user, conversion);
 
-/** Without a base URL, the client keeps using its load balancer. */
+/** `base_url` would send the stream's next request to one node, past the client's load balancer. */
 const batonMembers = (baton: Baton | null): string =>
   `"baton":${JSON.stringify(baton && formatBaton(baton))},"base_url":null`;
 
-/** The baton comes first. Only a small result can wait until the batch has ended. */
+/**
+ * Yields the body of a cursor. The protocol puts the baton in the first line, although it stands
+ * for the state after the last step. A small result is buffered until that state is known. A large
+ * one would take too much memory, so its baton is chosen in advance.
+ */
 async function* cursorLines(
   stream: Stream,
   interpreter: Interpreter,
@@ -187,7 +198,10 @@ async function* cursorLines(
   if (sentBaton === undefined) yield `{${batonMembers(baton)}}\n${unsent}`;
 }
 
-/** Django's backend raises IntegrityError only for 400. */
+/**
+ * The statuses of version 1. Other codes of libSQL get 400, because Django's backend would not
+ * raise IntegrityError for a violated constraint with any other status.
+ */
 const statusOfLibsqlCode: Readonly<Record<string, number>> = {
   UNAUTHORIZED: 401,
   OUTCOME_UNKNOWN: 500,
@@ -195,6 +209,7 @@ const statusOfLibsqlCode: Readonly<Record<string, number>> = {
   SQLITE_FULL: 507,
 };
 
+/** Carries the failure of a request of version 1 to the error handler. */
 class FailedRequest extends Error {
   readonly failure: Failure;
   readonly status: number;
@@ -210,11 +225,12 @@ class FailedRequest extends Error {
 }
 
 /** Version 1 has a stream for each request, and reports a failure by its status. */
-const serveAlone = (reply: FastifyReply, request: StreamRequest): Promise<void> =>
+const serveVersion1 = (reply: FastifyReply, request: StreamRequest): Promise<void> =>
   serve(reply, { baton: null, mayBeExpired: false }, async function* (interpreter, stream) {
     let hasBegun = false;
     for await (const part of interpreter.run(request, true)) {
       if (part instanceof Failure) throw new FailedRequest(part);
+      // No `type` precedes the fields here, so a brace replaces the comma before the first.
       yield hasBegun ? part : `{${part.slice(1)}`;
       hasBegun = true;
     }
@@ -222,8 +238,11 @@ const serveAlone = (reply: FastifyReply, request: StreamRequest): Promise<void> 
     yield '}';
   });
 
+/** How a request gets its stream. */
 interface Opening {
+  /** Null opens a new stream. */
   readonly baton: string | null;
+  /** The request only rolls back, which must succeed on any baton. See `isFinalRollback`. */
   readonly mayBeExpired: boolean;
   readonly defaults?: Defaults;
 }
@@ -241,14 +260,12 @@ const serve = async (
   else stream = await Stream.resume(client, parseBaton(baton));
   let isComplete = false;
   try {
-    isComplete = await sendPieces(
-      reply,
-      client,
-      stream,
-      run(new Interpreter(stream, client), stream),
-    );
+    const pieces = run(new Interpreter(stream, client), stream);
+    isComplete = await sendPieces(reply, client, stream, pieces);
     return reply;
   } finally {
+    // The client cannot continue this stream, whose transaction would block writes until it
+    // expires.
     if (!isComplete) await stream.close();
   }
 };
@@ -277,16 +294,22 @@ const sendPieces = async (
     sendJson(reply, head.join(''));
     return true;
   }
-  // The status is sent now, and must show an expired baton.
+  // An expired baton needs status 400, and the status cannot change once streaming has begun.
   await stream.checkBaton();
   let isComplete = false;
   const handOver = async (text: string): Promise<Buffer> => {
-    // Building a row of megabytes took long. Requests that arrived meanwhile need two turns.
-    if (text.length > firstChunkBytes) await nextTurn().then(() => client.yieldTurn());
+    if (text.length > firstChunkBytes) {
+      // Building this text has blocked the event loop, and encoding it will again. Requests that
+      // arrived meanwhile go first. They take two turns of the loop to be read and handled.
+      await nextTurn();
+      await client.yieldTurn();
+    }
     client.release(text.length);
     return Buffer.from(text);
   };
   async function* chunks(): AsyncGenerator<Buffer> {
+    // The last piece may be a row of megabytes, which joining would copy once more. The pieces are
+    // removed from `head`, which would otherwise keep them in memory for the whole response.
     yield handOver(head.splice(0, head.length - 1).join(''));
     yield handOver(head.pop() ?? '');
     for await (const piece of pieces) yield handOver(piece);
@@ -294,6 +317,7 @@ const sendPieces = async (
   }
   reply.type('application/json');
   await sendStream(reply, { bytes: undefined, chunks: chunks(), release: () => undefined });
+  // If the client left early, a read is still suspended, and would keep its reader's snapshot.
   await pieces.return(undefined);
   return isComplete;
 };
@@ -313,6 +337,9 @@ const collectHead = async (pieces: AsyncGenerator<string>, head: string[]): Prom
 const sendFailure = (reply: FastifyReply, { message, code }: Failure): FastifyReply =>
   sendJson(reply, JSON.stringify({ message, code, error: `${code}: ${message}` }));
 
-/** fastify adds a charset for a string, and `@libsql/client` then ignores the body of an error. */
+/**
+ * Sends a Buffer, because fastify adds a charset to the media type of a string. `@libsql/client`
+ * would then not recognize the type, and ignore the body of an error.
+ */
 const sendJson = (reply: FastifyReply, json: string): FastifyReply =>
   reply.type('application/json').send(Buffer.from(json));

@@ -31,10 +31,10 @@ import {
 } from './messages.ts';
 import { Stream } from './stream.ts';
 
-/** Each version only adds requests to the one before. */
+/** In order of preference. One session serves all, because each version only adds requests. */
 export const hranaSubprotocols = ['hrana3', 'hrana2', 'hrana1'];
 
-/** As for a pipeline. The credential comes later, in `hello`. */
+/** The permissions of a pipeline. They are checked at `hello`, which brings the credential. */
 export const hranaSocketConfig: FastifyContextConfig = {
   permissions: ['query'],
   mutates: true,
@@ -49,9 +49,9 @@ interface OpenStream {
   readonly stream: Stream;
   /** Settles when the requests so far have been answered. */
   queue: Promise<void>;
-  /** The requests in `queue`. */
+  /** The number of requests in `queue`. */
   unanswered: number;
-  /** Resolves when another request arrives, to whether it closes the stream. */
+  /** Resolves when the stream's next request arrives: to true if that is `close_stream`. */
   nextRequest: PromiseWithResolvers<boolean>;
   cursor: Cursor | undefined;
 }
@@ -60,7 +60,7 @@ interface Cursor {
   readonly id: number;
   readonly client: DataClient;
   readonly source: AsyncGenerator<readonly string[]>;
-  /** Taken from `source`, and not fetched yet. */
+  /** Entries that `source` has yielded beyond what the client has asked for so far. */
   readonly entries: string[];
 }
 
@@ -88,12 +88,19 @@ type Request =
 
 type RequestOf<Type> = Extract<Request, { readonly type: Type }>;
 
-/** Clients send `close_stream` right after a lone request, but in a frame of its own. */
+/**
+ * How long a request for which `dependsOnClose` holds waits for the next one. Clients send
+ * `close_stream` right after a lone request, but in a frame of its own, which may arrive later.
+ */
 const closeWaitMs = 100;
 
-/** One character beyond Latin-1 makes all of a string take two bytes each. */
-const storedBytesOf = (text: string): number =>
-  128 + text.length * (Buffer.byteLength(text) === text.length ? 1 : 2);
+const storedTextOverheadBytes = 128;
+
+/** The most memory that a stored text takes. One wide character makes V8 use two bytes for all. */
+const storedBytesOf = (text: string): number => {
+  const isAscii = Buffer.byteLength(text) === text.length;
+  return storedTextOverheadBytes + text.length * (isAscii ? 1 : 2);
+};
 
 const unknownStream = new Failure(
   'STREAM_CLOSED',
@@ -110,14 +117,15 @@ const tooMuchState = new Failure(
 class SocketSession {
   readonly #socket: BoundedSocket;
   readonly #request: FastifyRequest;
-  /** For streams and stored texts. */
-  readonly #state: Charge;
+  /** The memory of streams and stored texts, which outlive the messages that created them. */
+  readonly #stateCharge: Charge;
   readonly #streams = new Map<number, OpenStream>();
   /** The stream of each cursor. */
   readonly #cursors = new Map<number, OpenStream>();
   readonly #storedTexts = new Map<number, string>();
   /** Settles when the messages so far have been dispatched, and their `hello`s answered. */
   #dispatched: Promise<void> = Promise.resolve();
+  /** The number of messages that have arrived, and have not reached their stream yet. */
   #undispatched = 0;
   /** Streams that hold the writer, as far as they know, and have no request to serve. */
   readonly #idleTransactions = new Set<OpenStream>();
@@ -125,36 +133,47 @@ class SocketSession {
 
   constructor(socket: WebSocket, request: FastifyRequest) {
     this.#request = request;
-    this.#state = new Charge(request.server.services.memory, request.state);
+    this.#stateCharge = new Charge(request.server.services.memory, request.state);
     this.#socket = new BoundedSocket(socket, request, {
       onMessage: (message, charge) => this.#receive(message, charge),
-      // Other streams may wait for the holder, whose next request is behind theirs. The memory
-      // account bounds them, and refuses them before it is full (waiting-writes.ts).
+      // A socket with many unanswered requests is normally not read. But those may be writes that
+      // wait for a transaction whose COMMIT is still unread, so all would stall until it times out.
+      // The memory account bounds what is read meanwhile (waiting-writes.ts).
       needsInput: () => this.#idleTransactions.size > 0 && this.#undispatched === 0,
       onCheck: () => this.#check(),
       onClose: () => this.#onClose(),
     });
   }
 
-  /** Messages take effect in order, although a long one takes many turns to parse. */
+  /**
+   * Serves one message. It waits until the previous one is dispatched, or a short message would
+   * overtake a long one that takes many turns to parse.
+   */
   async #receive(text: Buffer, charge: Charge): Promise<void> {
     const previous = this.#dispatched;
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#dispatched = promise;
     this.#undispatched += 1;
     await previous;
-    // What precedes the login is small, and must not use up the memory of users.
-    if (this.#request.state.login !== undefined && !(await charge.admit(text.length)))
+    // Before the login there is no user to charge, and `BoundedSocket` accepts only little input.
+    const isLoggedIn = this.#request.state.login !== undefined;
+    if (isLoggedIn && !(await charge.admit(text.length)))
       this.#socket.close(closeCodes.tryAgainLater, noMemoryError().message);
     const dispatched = await this.#parseAndDispatch(text, charge).finally(resolve);
     this.#undispatched -= 1;
     this.#socket.maybeResume();
     await dispatched?.answered;
-    // The periodic check may never find a busy socket idle.
+    // A stopping node closes idle sockets, but its periodic check may miss every pause of a busy
+    // client. So check in the next turn too, when this message no longer counts as pending.
     const isDraining = this.#request.server.services.listener.phase === 'draining';
     if (isDraining && dispatched && this.#streams.size === 0) setImmediate(() => this.#check());
   }
 
+  /**
+   * Resolves once a request is dispatched, or to undefined if the message needs nothing more.
+   * `answered` is wrapped in an object, because a returned promise would be awaited, and one slow
+   * request would then block all streams of the socket.
+   */
   async #parseAndDispatch(
     text: Buffer,
     charge: Charge,
@@ -191,7 +210,10 @@ class SocketSession {
     return validated(socketMessage, yield* parseJsonBody(this.#request, text));
   }
 
-  /** The result shares nothing with the message, whose unknown members would be kept uncharged. */
+  /**
+   * Validates a request, and copies the fields that it needs. Keeping the parsed message instead
+   * would keep its unknown members too, which can take far more memory than was charged.
+   */
   *#convert(incoming: Incoming, message: object): Sliced<Request> {
     const json = validated(socketRequest, message);
     const lookUp = this.#lookUpFor(incoming);
@@ -268,7 +290,7 @@ class SocketSession {
   #openStream({ client }: Incoming, id: number): JsonOrFailure {
     if (this.#streams.has(id)) return this.#violation(`The stream id ${id} is in use`);
     if (this.#request.server.services.listener.phase === 'closing') return shuttingDown;
-    if (!this.#state.keep(requestOverheadBytes)) return tooMuchState;
+    if (!this.#stateCharge.keep(requestOverheadBytes)) return tooMuchState;
     this.#streams.set(id, {
       stream: Stream.create(client),
       queue: Promise.resolve(),
@@ -279,7 +301,10 @@ class SocketSession {
     return '';
   }
 
-  /** The id is free at once, and the requests that wait on the stream still run. */
+  /**
+   * Closes a stream after its queued requests, because clients send `close_stream` without awaiting
+   * their responses. The ID can be used again at once.
+   */
   async #closeStream(id: number, client: DataClient): Promise<void> {
     const open = this.#streams.get(id);
     if (open === undefined) return;
@@ -287,14 +312,15 @@ class SocketSession {
     open.nextRequest.resolve(true);
     if (open.cursor !== undefined) void this.#closeCursor(open.cursor.id);
     await this.#enqueue(open, async () => {
-      this.#state.release(requestOverheadBytes);
+      this.#stateCharge.release(requestOverheadBytes);
       await open.stream.servedBy(client).close();
     });
   }
 
   /**
-   * As over HTTP, a malformed request ends its stream, whose later requests may depend on it. The
-   * socket stays open: text from an application's own users can make a request malformed.
+   * Answers with a failure and, as over HTTP, ends the stream. Otherwise a COMMIT that is already
+   * on its way would commit without the refused statement. The socket stays open, or invalid text
+   * from one user of an application would fail the requests of all others.
    */
   async #refuse(incoming: Incoming, streamId: number | undefined, failure: Failure): Promise<void> {
     if (streamId !== undefined) await this.#closeStream(streamId, incoming.client);
@@ -303,18 +329,22 @@ class SocketSession {
 
   #storeSql(id: number, text: string): JsonOrFailure {
     if (this.#storedTexts.has(id)) return this.#violation(`The SQL id ${id} is in use`);
-    if (!this.#state.keep(storedBytesOf(text))) return tooMuchState;
+    if (!this.#stateCharge.keep(storedBytesOf(text))) return tooMuchState;
     this.#storedTexts.set(id, text);
     return '';
   }
 
   #closeSql(id: number): void {
     const text = this.#storedTexts.get(id);
-    if (text !== undefined) this.#state.release(storedBytesOf(text));
+    if (text !== undefined) this.#stateCharge.release(storedBytesOf(text));
     this.#storedTexts.delete(id);
   }
 
-  /** Texts are looked up on arrival, because `close_sql` overtakes the requests that wait. */
+  /**
+   * Stored texts are looked up when a request arrives. `close_sql` waits in no stream's queue, so a
+   * text may be gone by the time that the request runs. The request then keeps the text in memory,
+   * which is why its length is added to `incoming.bytes`.
+   */
   #lookUpFor(incoming: Incoming): (id: number) => string | undefined {
     const counted = new Set<number>();
     return (id) => {
@@ -353,17 +383,19 @@ class SocketSession {
     if (open.cursor !== undefined) return this.#answer(incoming, '', cursorOpen);
     const { charge } = incoming.client;
     if (!charge.cover(incoming.bytes)) return this.#refuse(incoming, streamId, tooMuchState);
+    // The charge of a message ends with its response, but the cursor keeps the batch in memory.
     const client = this.#newClient(charge.move());
     const source = new Interpreter(open.stream, client).runCursor(steps);
     open.cursor = { id, client, source, entries: [] };
     this.#cursors.set(id, open);
     await this.#enqueue(open, () => {
+      // Only now, because the requests before this one had to run with their own clients.
       open.stream.servedBy(client);
       return this.#answer(incoming, type, '');
     });
   }
 
-  /** The batch runs only as far as its entries are fetched. */
+  /** Runs the batch only as far as entries are fetched, so that unread rows do not pile up here. */
   #fetchCursor(
     incoming: Incoming,
     { type, id, countMax }: RequestOf<'fetch_cursor'>,
@@ -374,10 +406,13 @@ class SocketSession {
     return this.#enqueue(open, async () => {
       let length = entries.reduce((sum, entry) => sum + entry.length, 0);
       let done = false;
-      while (!done && entries.length < countMax && length < responseSliceBytes) {
+      while (entries.length < countMax && length < responseSliceBytes) {
         const next = await source.next();
-        done = next.done === true;
-        for (const entry of next.done === true ? [] : next.value) {
+        if (next.done === true) {
+          done = true;
+          break;
+        }
+        for (const entry of next.value) {
           entries.push(entry);
           length += entry.length;
         }
@@ -401,7 +436,10 @@ class SocketSession {
     });
   }
 
-  /** Runs `work` after the stream's earlier requests. Never rejects. */
+  /**
+   * Runs `work` after the stream's earlier requests. An error closes the socket and does not
+   * reject, because the queue would then skip all later work, including the rollback at its end.
+   */
   #enqueue(open: OpenStream, work: (nextRequest: Promise<boolean>) => Promise<void>) {
     open.nextRequest.resolve(false);
     open.nextRequest = Promise.withResolvers();
@@ -429,22 +467,26 @@ class SocketSession {
     ]);
   }
 
+  /** Closes the socket, because the client has broken the protocol. */
   #violation(message: string): Failure {
     this.#socket.close(closeCodes.protocolError, message);
     return new Failure('BAD_REQUEST', message);
   }
 
-  /** Ends the socket with its credential, and at shutdown once that interrupts nothing. */
+  /**
+   * Closes the socket if its credential is no longer valid. At shutdown it does so too, but not
+   * while that would interrupt a request, a transaction or a cursor.
+   */
   #check(): void {
     const { state, server } = this.#request;
-    const { phase } = server.services.listener;
     if (state.login !== undefined && callerOf(this.#request).principal() === undefined) {
       this.#socket.close(closeCodes.policyViolation, 'The credential has expired or was revoked');
-    } else if ((phase === 'draining' || phase === 'closing') && this.#socket.isIdle) {
-      const isInUse = ({ stream, cursor }: OpenStream) => !stream.isAutocommit || cursor;
-      if (![...this.#streams.values()].some(isInUse))
-        this.#socket.close(closeCodes.goingAway, 'The node is stopping');
+      return;
     }
+    const { phase } = server.services.listener;
+    const isStopping = phase === 'draining' || phase === 'closing';
+    if (isStopping && this.#socket.isIdle && ![...this.#streams.values()].some(isInUse))
+      this.#socket.close(closeCodes.goingAway, 'The node is stopping');
   }
 
   #onClose(): void {
@@ -453,6 +495,8 @@ class SocketSession {
     for (const id of this.#storedTexts.keys()) this.#closeSql(id);
   }
 }
+
+const isInUse = ({ stream, cursor }: OpenStream): boolean => !stream.isAutocommit || cursor !== undefined;
 
 /** Returns what `parse` returns, or why it refused. */
 function* refusalOr<Parsed>(parse: Sliced<Parsed>): Sliced<Parsed | Failure> {
@@ -464,9 +508,11 @@ function* refusalOr<Parsed>(parse: Sliced<Parsed>): Sliced<Parsed | Failure> {
   }
 }
 
+/** Whether the stream's next request arrives within `closeWaitMs`, and is `close_stream`. */
 const isFollowedByClose = async (nextRequest: Promise<boolean>): Promise<boolean> => {
   await withTimeout(nextRequest, closeWaitMs, false);
-  // If this process was paused, the frame has yet to be read, and is delivered a turn later.
+  // After a stall of this process, the timer fires before a frame that came in time is read. One
+  // more turn of the event loop reads that frame, and a second one delivers it.
   await nextTurn();
   return Promise.race([nextRequest, nextTurn(false)]);
 };

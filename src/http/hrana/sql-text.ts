@@ -8,7 +8,10 @@ import { classify } from '#sql/statement-class.ts';
 import { endsStatement } from '#sql/statement-text.ts';
 import { keywordOf, type Token, tokenFrom } from '#sql/tokenizer.ts';
 
-/** One statement, by what a stream does with it. */
+/**
+ * One statement, classified by what a stream does with it. `savepoint` includes RELEASE and
+ * ROLLBACK TO. `malformed` is a BEGIN, COMMIT or ROLLBACK with a syntax error.
+ */
 export type ClassifiedSql = {
   readonly text: string;
   /** The statements of a text that `joinStatements` built. */
@@ -23,16 +26,27 @@ export type ClassifiedSql = {
 /** Does nothing, and has an empty result. */
 export const noOperation: ClassifiedSql = { kind: 'read', text: ';' };
 
-/** Tokens kept of one statement. A bulk INSERT has millions, which say nothing about its kind. */
+/**
+ * The most tokens that are kept of one statement. A bulk INSERT has millions, which would fill the
+ * memory, and say nothing about its kind.
+ */
 const tokensMax = 20_000;
 
-/** No keyword, and no name that changes the kind of a statement, is nearly this long. */
+/**
+ * Tokens are cut to this length for classifying, which would otherwise copy a name of megabytes
+ * without a pause. No keyword or name of a pragma is nearly this long.
+ */
 const tokenLengthMax = 256;
 
+/** Group 1 is set for a read. */
 const commonVerb = /^\s*(?:(select)|insert|update|delete)\s/i;
 
-/** Splits a text into its statements. It stops after one more than `statementsMax`. */
+/**
+ * Splits a text into its statements, without their semicolons and without empty ones. It stops
+ * after one more than `statementsMax`, which is enough for the caller to refuse the text.
+ */
 export function* splitSql(text: string): Sliced<readonly ClassifiedSql[]> {
+  // Most texts are one ordinary statement, whose first word decides. They need no tokenizing.
   const common = text.includes(';') ? null : commonVerb.exec(text);
   if (common !== null) return [{ kind: common[1] === undefined ? 'write' : 'read', text }];
   const statements: ClassifiedSql[] = [];
@@ -40,11 +54,12 @@ export function* splitSql(text: string): Sliced<readonly ClassifiedSql[]> {
   const pace = new Pace();
   for (const token of tokensIn(text)) {
     if (pace.isDue(itemsOfToken(token))) yield;
-    // The last two tokens are needed to find the end of a trigger.
+    // Drop the third token from the end: a trigger ends with `; END ;`, so the last two are needed.
     if (tokens.length === tokensMax) tokens.splice(-3, 1);
     tokens.push(token);
     if (!endsStatement(text, tokens, 0, tokens.length - 1)) continue;
-    if (tokens.length > 1) statements.push(classifyStatement(text, tokens.slice(0, -1)));
+    const isOnlySemicolon = tokens.length === 1;
+    if (!isOnlySemicolon) statements.push(classifyStatement(text, tokens.slice(0, -1)));
     tokens = [];
     if (statements.length > statementsMax) break;
   }
@@ -62,13 +77,17 @@ export const joinStatements = (parts: readonly ClassifiedSql[]): ClassifiedSql =
 /** The first keyword of a statement, in upper case. */
 export const firstKeyword = ({ text }: ClassifiedSql): string => keywordOf(text, tokenFrom(text, 0));
 
-/** The names of the parameters, as sqlite3_bind_parameter_name() returns them. */
+/**
+ * The names of the parameters with their prefixes, as sqlite3_bind_parameter_name() returns them.
+ * Parameter 1 is at index 0. A plain `?`, and a number that the statement skips, have null.
+ */
 export function* parameterNames({
   text,
   kind: statementKind,
 }: ClassifiedSql): Sliced<readonly (string | null)[]> {
   if (statementKind !== 'read' && statementKind !== 'write') return [];
-  // The authorizer refuses sparser numbering, which would only cost memory here.
+  // A text as short as `SELECT ?30000` would otherwise make a list of that length. Lowering the
+  // number harms no valid statement, because the authorizer refuses such sparse numbering.
   const numberMax = Math.min(text.length + 256, parametersMax);
   const names: (string | null)[] = [];
   const seen = new Set<string>();
@@ -89,14 +108,15 @@ export function* parameterNames({
   return names;
 }
 
-/** The work of finding a token, for a `Pace`. */
+/** The work of finding a token, for a `Pace`: one item, and one more for each 64 characters. */
 export const itemsOfToken = ({ start, end }: Token): number => 1 + ((end - start) >> 6);
 
 /** The tokens of a text, one at a time. */
 export function* tokensIn(text: string): Generator<Token> {
   for (let token = tokenFrom(text, 0); token !== undefined; token = tokenFrom(text, token.end)) {
     // As in SQLite, a comment that is not closed runs to the end of the text.
-    if (token.kind !== 'illegal' || !text.startsWith('/*', token.start)) yield token;
+    const isUnclosedComment = token.kind === 'illegal' && text.startsWith('/*', token.start);
+    if (!isUnclosedComment) yield token;
   }
 }
 
@@ -115,12 +135,20 @@ const classifyStatement = (script: string, scriptTokens: readonly Token[]): Clas
     return { kind: 'setting', text, name, isOn };
   }
   if (access === 'connection') return transactionControlOf(text, tokens);
-  // An unknown statement only fails, unless its verb was among the tokens that were dropped.
-  const fails = access === 'unknown' && tokens.length < tokensMax - 1;
-  return { kind: fails || (access === 'read' && verb !== 'VACUUM') ? 'read' : 'write', text };
+  if (access === 'unknown') {
+    // It will fail, and a reader can report that without a wait for the writer. But if tokens were
+    // dropped, it may be a valid write whose verb follows a long WITH clause.
+    const hasAllTokens = tokens.length < tokensMax - 1;
+    return { kind: hasAllTokens ? 'read' : 'write', text };
+  }
+  return { kind: access === 'read' && verb !== 'VACUUM' ? 'read' : 'write', text };
 };
 
-/** READONLY is libSQL's extension. SQLite ignores a name after TRANSACTION. */
+/**
+ * The stream carries out BEGIN, COMMIT and ROLLBACK without sending their text to SQLite, so their
+ * syntax has to be checked here. READONLY is libSQL's extension. SQLite ignores a name after
+ * TRANSACTION.
+ */
 const beginSyntax =
   /^BEGIN(?: DEFERRED| IMMEDIATE| EXCLUSIVE| READONLY)?(?: TRANSACTION(?: \S*)?)?$/;
 const endSyntax = /^(?:COMMIT|END|ROLLBACK)(?: TRANSACTION(?: \S*)?)?$/;

@@ -3,9 +3,10 @@
 // carry, under a random key that serves one user once. A stream that can read without the leader is
 // kept by the API server that serves its reads. See docs/guides/orms.md.
 //
-// A stream that is resumed from the baton of a transaction does not ask the leader first. Its calls
-// carry a claim instead, until one succeeds. Nothing else runs, and no response is sent, before the
-// leader has accepted that claim.
+// A baton that carries a transaction may have been used before, and only the leader can tell. To
+// ask first would cost a round trip while the writer is held. The stream's calls carry a *claim* to
+// the baton instead, which the leader checks before it runs them (transactions/baton-tokens.ts). No
+// response is sent until it has accepted the claim, or a used baton would appear to be valid.
 
 import { randomUUID } from 'node:crypto';
 import { CodedError, type ErrorCode } from '#errors.ts';
@@ -27,6 +28,7 @@ import {
   initialPragmas,
 } from './batons.ts';
 import {
+  type ChangesSource,
   type StreamCounters,
   countersAfter,
   initialCounters,
@@ -44,7 +46,7 @@ export interface BoundSql {
   readonly args: readonly Value[];
 }
 
-/** Values for `for await`. */
+/** Values for `for await`. A single value comes in an array, which costs less than a generator. */
 export type Series<Item> = AsyncIterable<Item> | Iterable<Awaitable<Item>>;
 
 interface Transaction {
@@ -52,13 +54,13 @@ interface Transaction {
   readonly readOnly: boolean;
   /** total_changes() at BEGIN. */
   readonly totalBefore: string;
-  /** For its next baton; absent until one was used. See transactions/baton-tokens.ts. */
+  /** The token for the next baton. Absent while that is still `firstBatonToken`. */
   readonly token?: string;
 }
 
 /**
- * In the last two states, statements fail with `reason` until ROLLBACK. Otherwise those meant for
- * the transaction would commit one by one.
+ * In the states `lost` and `failed`, statements fail with `reason` until ROLLBACK. If the stream
+ * simply returned to autocommit, those that were meant for the transaction would commit one by one.
  */
 type State =
   | { readonly kind: 'autocommit' }
@@ -69,17 +71,26 @@ type State =
     }
   /** The server has ended the transaction, and the client still takes it to be open. */
   | { readonly kind: 'lost'; readonly transaction: Transaction; readonly reason: Failure }
-  /** BEGIN failed, or SQL rolled back. This also ends with `noteAutocommit`. */
+  /**
+   * BEGIN failed, or a statement rolled back. SQLite would be in autocommit mode, where a client
+   * owes no ROLLBACK, so `noteAutocommit` ends this state too.
+   */
   | { readonly kind: 'failed'; readonly reason: Failure };
 
-/** A stream between requests, as JSON. A node of the previous release may resume it. */
+/**
+ * A stream between requests, as JSON. It differs from `State` because its fields cannot change:
+ * during an upgrade, a node of the previous release may resume it.
+ */
 interface SavedStream extends IdleState {
   readonly stored?: readonly (readonly [number, string])[];
   readonly transaction?: Transaction | undefined;
   readonly aborted?: { readonly code: string; readonly message: string } | undefined;
 }
 
-/** `ended`: the transaction was lost, or could not begin. Only BEGIN reports the limits. */
+/**
+ * The `transaction` of a response of `/db/pipeline`. `ended` means that it was lost, or could not
+ * begin. The limits are the leader's `db.transaction*` settings, and come only with BEGIN.
+ */
 export interface TransactionStatus {
   readonly state: 'none' | 'open' | 'ended';
   readonly idle_ms?: number;
@@ -101,6 +112,14 @@ export interface PendingStep {
   readonly isConditional: boolean;
 }
 
+interface SendOptions {
+  /** A statement that fails undoes the others. */
+  readonly atomic?: boolean;
+  /** See `DataClient.send`. */
+  readonly hasUserLevel?: boolean;
+  readonly changesFrom?: ChangesSource;
+}
+
 const initialState: IdleState = { pragmas: initialPragmas, counters: initialCounters };
 const autocommit: State = { kind: 'autocommit' };
 
@@ -110,9 +129,10 @@ const stateFrom = ({ transaction, aborted }: SavedStream): State => {
   return transaction ? { kind: 'lost', transaction, reason } : { kind: 'failed', reason };
 };
 
-/** `@libsql/client` stores at most 30 texts of 5,000 characters. */
+/** Both limits leave ample room for `@libsql/client`, which stores 30 texts of 5,000 characters. */
 const storedTextsMax = 150;
 const storedCharactersMax = 1024 * 1024;
+/** A saved stream of up to this many bytes is resumed without a charge to the memory account. */
 const smallStateLength = 32 * 1024;
 
 /** A COMMIT whose response was lost is repeated until the next leader knows its outcome. */
@@ -144,7 +164,10 @@ const notResumed = ({ code, message }: WriteRefusal): CodedError =>
     `The stream could not be resumed, so nothing of this request ran (${message})`,
   );
 
-/** After `resume`, any method that calls the leader may throw what `checkBaton` does. */
+/**
+ * Runs one statement or batch at a time. Errors of SQL and refusals are returned as a `Failure`.
+ * After `resume`, any method that calls the leader may also throw what `checkBaton` does.
+ */
 export class Stream {
   #client: DataClient;
   readonly #storedTexts: Map<number, string>;
@@ -164,17 +187,22 @@ export class Stream {
     this.#state = stateFrom(saved);
   }
 
+  /** A new stream in autocommit mode. It takes no call to the leader. */
   static create(client: DataClient): Stream {
     const pragmas = client.startsWithoutForeignKeys ? [] : initialPragmas;
     return new Stream(client, { pragmas, counters: initialCounters });
   }
 
-  /** @throws ExpiredBaton; CodedError if the leader cannot be asked */
+  /**
+   * Continues the stream of a baton. One that carries a transaction is checked only later.
+   *
+   * @throws ExpiredBaton; CodedError if the server with the state cannot be asked, or `queue_full`
+   *   if there is no memory for that state
+   */
   static async resume(client: DataClient, { key, state, transaction }: Baton): Promise<Stream> {
     let stream = key === undefined ? undefined : await Stream.#take(client, key);
-    stream ??= transaction
-      ? Stream.#carriedIn(client, transaction)
-      : state && new Stream(client, state);
+    if (transaction !== undefined) stream ??= Stream.#carriedIn(client, transaction);
+    if (state !== undefined) stream ??= new Stream(client, state);
     if (stream === undefined) throw new ExpiredBaton();
     // The user may have been given table rules since it turned foreign keys off.
     if (!stream.#foreignKeys && client.checkForeignKeysOff() !== undefined)
@@ -192,13 +220,14 @@ export class Stream {
     return stream;
   }
 
+  /** Fetches a saved stream, which uses up its key. Undefined if the key is unknown. */
   static async #take(client: DataClient, key: string): Promise<Stream | undefined> {
     const reply = await client.send({ kind: 'stream-resume', baton: key });
     if (reply.kind === 'refused' && reply.code === 'transaction_ended') return undefined;
     if (reply.kind === 'refused') throw notResumed(reply);
     if (reply.json.length === 0) return undefined;
     const stream = new Stream(client, JSON.parse(reply.json.toString()) as SavedStream);
-    // A few bytes of baton can bring a megabyte of stored SQL into memory.
+    // The request was charged for a few bytes of baton, which can bring a megabyte of stored SQL.
     if (reply.json.length > smallStateLength && !client.charge.keep(reply.json.length)) {
       await stream.close();
       throw new CodedError('queue_full', 'Too many large streams are in use; open a new one');
@@ -207,7 +236,8 @@ export class Stream {
   }
 
   /**
-   * Has the leader accept the baton, unless a call has shown that already.
+   * Makes sure that the leader has accepted the baton. It costs a call only if none has succeeded
+   * since `resume`.
    *
    * @throws ExpiredBaton; CodedError if the leader cannot be asked. The stream is then closed.
    */
@@ -215,7 +245,8 @@ export class Stream {
     if (this.#claim === undefined) return;
     const reply = await this.#sendControl('transaction-claim');
     if (reply.kind === 'results') return;
-    // No rollback, because the transaction may go on with a later baton.
+    // Forget the transaction, so that `close` sends no rollback. This request may be a duplicate,
+    // and the client may be continuing the transaction with a later baton.
     this.#state = autocommit;
     this.#isClosed = true;
     throw reply.code === 'transaction_ended' ? new ExpiredBaton() : notResumed(reply);
@@ -232,15 +263,18 @@ export class Stream {
    * @param sentBaton from {@link batonBefore}, if the response could not wait for this call
    */
   async suspend(sentBaton?: Baton): Promise<Baton | null> {
-    // Otherwise each BEGIN that a crashed application left waiting would block writes in turn.
+    // A client that has exited will never commit. Without a rollback here, each BEGIN that it left
+    // waiting would get the writer in turn, and block all writes until its time is up.
     const isAbandoned = !this.isAutocommit && this.#client.isHalfClosed;
     if (isAbandoned || this.closedError !== undefined) {
       await this.close();
       return null;
     }
     if (this.#claim !== undefined) await this.checkBaton();
-    // By its next request the client knows that BEGIN failed, but not that a statement rolled back.
-    if (this.#abortReason?.code !== rolledBack.code) this.noteAutocommit();
+    // This response shows a failed BEGIN, so the client will expect no transaction. The error of a
+    // statement does not show that it has rolled back, so later statements must go on failing.
+    const wasRolledBackBySql = this.#abortReason?.code === rolledBack.code;
+    if (!wasRolledBackBySql) this.noteAutocommit();
     const baton = sentBaton ?? this.#transactionBaton() ?? this.batonBefore([]);
     if (baton.key === undefined) return baton;
     const saved: SavedStream = {
@@ -252,7 +286,8 @@ export class Stream {
     };
     const state = JSON.stringify(saved);
     const reply = await this.#client.send({ kind: 'stream-save', baton: baton.key, state });
-    // The results must still be delivered. The next request will find the stream expired.
+    // Throwing would withhold the results of writes that have committed. The next request will find
+    // the stream expired, so its transaction can never commit, and need not block others.
     if (reply.kind === 'refused') this.#releaseWriter();
     return baton;
   }
@@ -274,52 +309,71 @@ export class Stream {
     return this;
   }
 
-  /** The baton for the state that the stream will have after these steps. */
+  /**
+   * Chooses a baton before `steps` have run, which must be right whatever their results are. If the
+   * state cannot be predicted or carried, the baton has a key, under which `suspend` saves it.
+   */
   batonBefore(steps: readonly PendingStep[]): Baton {
-    let isIdle = this.#state === autocommit;
-    const staysUnchanged = isIdle && steps.every(({ sql }) => sql.kind === 'read');
+    const startsInAutocommit = this.#state === autocommit;
+    let endsInAutocommit = startsInAutocommit;
     for (const { sql, isConditional } of steps) {
-      if (sql.kind === 'begin') isIdle = false;
-      if (sql.kind === 'commit' || sql.kind === 'rollback') isIdle ||= !isConditional;
+      const endsTransaction = sql.kind === 'commit' || sql.kind === 'rollback';
+      if (sql.kind === 'begin') endsInAutocommit = false;
+      else if (endsTransaction && !isConditional) endsInAutocommit = true;
     }
     const setsPragma = steps.some(({ sql }) => sql.kind === 'setting' && sql.isOn !== undefined);
-    if (!isIdle || setsPragma || this.#storedTexts.size > 0) return { key: this.#newKey() };
+    if (!endsInAutocommit || setsPragma || this.#storedTexts.size > 0) return { key: this.#newKey() };
+
     const pragmas = this.#pragmas;
+    const staysUnchanged = startsInAutocommit && steps.every(({ sql }) => sql.kind === 'read');
     if (staysUnchanged) return { state: { pragmas, counters: this.#counters } };
-    // A step may insert a row, and the present rowid would then name the wrong one.
+    // Only the counters are unknown, so the stream can go on even if its key expires. They restart
+    // at 0 then: a step may insert a row, after which the present rowid would name the wrong one.
     return { key: this.#newKey(), state: { pragmas, counters: initialCounters } };
   }
 
+  /**
+   * The key decides where the state is kept: with the server that the next request needs anyway.
+   */
   #newKey(): string {
     const id = this.#transaction?.id;
     const holder = id === undefined ? this.#client.localHolder : holderOf(id);
     return holder === undefined ? randomUUID() : newRoutedId(holder, cryptoRandom);
   }
 
-  /** Rolls back an open transaction. */
+  /** Rolls back an open transaction, and makes later statements fail with STREAM_CLOSED. */
   close(): Awaitable<unknown> {
     this.#isClosed = true;
     return this.isAutocommit ? undefined : this.#rollback();
   }
 
+  /** STREAM_CLOSED if the stream is closed or its client has gone, so that nothing more runs. */
   get closedError(): Failure | undefined {
     return this.#isClosed || this.#client.isDisconnected ? streamClosed : undefined;
   }
 
+  /** Like sqlite3_get_autocommit(). A lost transaction counts as open until its ROLLBACK. */
   get isAutocommit(): boolean {
     return this.#transaction === undefined;
   }
 
-  /** `isAutocommit`, for a client that asks or sends BEGIN, and so expects no transaction. */
+  /**
+   * Returns `isAutocommit`, and ends the state `failed`. Call it when the client asks for the mode
+   * or sends BEGIN: from then on, its statements are not meant for the failed transaction.
+   */
   noteAutocommit(): boolean {
     if (this.#state.kind === 'failed') this.#state = autocommit;
     return this.isAutocommit;
   }
 
+  /**
+   * Whether a transaction that may write is open. The leader may have ended it since its last step.
+   */
   get holdsWriter(): boolean {
     return this.#state.kind === 'open' && !this.#state.transaction.readOnly;
   }
 
+  /** Whether statements fail because their transaction has ended, or could not begin. */
   get isAborted(): boolean {
     return this.#abortReason !== undefined;
   }
@@ -337,12 +391,14 @@ export class Stream {
     return 'reason' in this.#state ? this.#state.reason : undefined;
   }
 
+  /** The text that `storeSql` has stored under `id`, or SQL_NOT_FOUND. */
   storedSql(id: number): string | Failure {
     return (
       this.#storedTexts.get(id) ?? new Failure('SQL_NOT_FOUND', `No SQL text has the id ${id}`)
     );
   }
 
+  /** Keeps a text until `closeSql`. It can fail with SQL_EXISTS or SQL_STORE_TOO_MANY. */
   storeSql(id: number, text: string): Failure | undefined {
     if (this.#storedTexts.has(id)) return new Failure('SQL_EXISTS', `The SQL id ${id} is in use`);
     let characters = text.length;
@@ -359,7 +415,9 @@ export class Stream {
     this.#storedTexts.delete(id);
   }
 
-  /** Runs one statement. */
+  /**
+   * Runs one statement. Iterate over the result: a read starts only then, and may have many parts.
+   */
   execute(statement: BoundSql): Series<Output> {
     const result = this.#resultUnlessRead(statement);
     if (result !== undefined) return [result];
@@ -372,23 +430,30 @@ export class Stream {
    */
   async *beginWith(begin: BoundSql, first: BoundSql): AsyncGenerator<Output> {
     const canBegin = this.noteAutocommit() && this.closedError === undefined;
+    // The stream's pragmas have to run between BEGIN and the first statement.
     if (!canBegin || !mayGoWithBegin(first) || this.#pragmaStatements().length > 0)
       return yield* this.execute(begin);
     yield* await this.#beginAndRun(first);
   }
 
   async #beginAndRun(first: BoundSql): Promise<readonly Output[]> {
-    const isAlone = this.#counters.changes !== '0';
-    const reply = await this.#send('transaction-open', [first], { isAlone });
+    const changesFrom = this.#counters.changes === '0' ? 'connection' : 'stream';
+    const reply = await this.#send('transaction-open', [first], { changesFrom });
     if (reply.kind === 'refused') return [this.#abort(beginFailure(reply))];
     const { json, error } = reply;
+    // The first line describes the transaction. The statement's result follows only if it has run,
+    // which it has not if it was denied, for example, or if the leader runs 1.2.
     const newline = json.indexOf('\n');
-    this.#enterTransaction(newline < 0 ? json : json.subarray(0, newline), false);
-    if (newline < 0) return [emptyOutput];
+    const hasRun = newline >= 0;
+    this.#enterTransaction(hasRun ? json.subarray(0, newline) : json, false);
+    if (!hasRun) return [emptyOutput];
     return [emptyOutput, await this.#outputOfStep(first.sql, json.subarray(newline + 1), error)];
   }
 
-  /** Runs a statement, unless that is for a reader to do. */
+  /**
+   * Runs a statement, or returns undefined if a reader has to. While the stream holds the writer,
+   * reads go there too, because a reader would not see the transaction's changes.
+   */
   #resultUnlessRead(statement: BoundSql): Awaitable<Output> | undefined {
     const { sql } = statement;
     if (sql.kind === 'begin') this.noteAutocommit();
@@ -409,6 +474,7 @@ export class Stream {
         return holdsWriter ? this.#runStep(statement) : undefined;
       case 'savepoint':
         if (this.isAutocommit) return bareSavepoint;
+        // A read-only transaction has no changes that a savepoint could undo.
         return holdsWriter ? this.#runStep(statement) : emptyOutput;
       case 'write':
         if (this.isAutocommit) return this.#write([statement], false).then(onlyOutputOf);
@@ -421,8 +487,9 @@ export class Stream {
   }
 
   /**
-   * Runs a whole transaction as one request, which does not hold the writer. Yields the results
-   * of BEGIN, the statements and COMMIT, up to the one that failed.
+   * Runs a whole transaction as one request, so that the writer never waits for a round trip.
+   * Yields the results of BEGIN, the statements and COMMIT, up to the one that failed. A refusal of
+   * all the writes takes the place of BEGIN's result.
    */
   async *executeAtomically(
     statements: readonly BoundSql[],
@@ -444,13 +511,16 @@ export class Stream {
     yield emptyOutput;
   }
 
+  /** Returns the outputs for `executeAtomically`. Those of BEGIN and COMMIT are empty. */
   async #writeAtomically(statements: readonly BoundSql[]): Promise<readonly Output[]> {
     const results = await this.#write(statements, true);
-    // The writer discards the results when a deferred key fails the commit.
+    // A deferred foreign key has failed the commit, and the writer has discarded the results. Empty
+    // ones stand in for them, so that the client sees the error at COMMIT, as in SQLite.
     if (results === foreignKeyViolation)
       return [emptyOutput, ...statements.map(() => emptyOutput), results];
     if (results instanceof Failure) return [results];
-    // A statement whose rows cannot be delivered has succeeded, and so has the commit.
+    // A statement whose rows are too large to deliver has still succeeded. Stopping there would
+    // report a rollback of a transaction that has committed.
     const failedIndex = results.findIndex(
       (result) => result instanceof Failure && result.code !== tooLarge.code,
     );
@@ -459,7 +529,7 @@ export class Stream {
       : [emptyOutput, ...results.slice(0, failedIndex + 1)];
   }
 
-  /** Returns a DescribeResult. */
+  /** Returns Hrana's DescribeResult as JSON. `parameters` are from `parameterNames`. */
   async describe(sql: ClassifiedSql, parameters: readonly (string | null)[]): Promise<JsonOrFailure> {
     const cols = await this.#columnsOf(sql);
     if (cols instanceof Failure) return cols;
@@ -495,9 +565,11 @@ export class Stream {
     return this.#pragmas.includes('foreign_keys');
   }
 
-  /** Undefined leaves them off as the cluster has them, which table rules do not forbid. */
+  /** The value that replaces `db.foreignKeys` for this stream's calls, if any. */
   get #foreignKeysOverride(): boolean | undefined {
-    return this.#foreignKeys || (this.#client.startsWithoutForeignKeys ? undefined : false);
+    if (this.#foreignKeys) return true;
+    // Table rules can forbid an explicit false, even where the cluster has foreign keys off anyway.
+    return this.#client.startsWithoutForeignKeys ? undefined : false;
   }
 
   #setPragma(name: string, isOn: boolean): Output {
@@ -509,7 +581,10 @@ export class Stream {
     return emptyOutput;
   }
 
-  /** Every log entry starts with default pragmas, so the stream's own have to precede its SQL. */
+  /**
+   * Every log entry starts with default pragmas, so the stream's own have to precede its SQL.
+   * `foreign_keys` is a field of the request instead, because a transaction ignores that pragma.
+   */
   #pragmaStatements(): BoundSql[] {
     const names = this.#pragmas.filter((name) => name !== 'foreign_keys');
     return names.map((name) => ({ sql: { kind: 'read', text: `PRAGMA ${name} = ON` }, args: [] }));
@@ -518,6 +593,7 @@ export class Stream {
   /** Returns the text to send, and records a pragma that is set inside a transaction. */
   #translateSetting(sql: Extract<ClassifiedSql, { readonly kind: 'setting' }>): string {
     const { name, isOn } = sql;
+    // Only the stream knows the value. A reader's connection would report its own default.
     if (isOn === undefined) return `SELECT ${Number(this.#pragmas.includes(name))} AS ${name}`;
     // As in SQLite, this one does nothing inside a transaction.
     if (name === 'foreign_keys') return noOperation.text;
@@ -525,23 +601,24 @@ export class Stream {
     return sql.text;
   }
 
-  /** @param isAlone see `withCounters` */
-  *#translateAll(bound: readonly BoundSql[], isAlone: boolean): Sliced<Sql> {
+  /** Converts statements for the data service, with the stream's pragmas and counters filled in. */
+  *#translateAll(bound: readonly BoundSql[], changesFrom: ChangesSource): Sliced<Sql> {
     const { rowid, changes, total } = this.#counters;
     const counters = { rowid, changes, total: this.#transaction?.totalBefore ?? total };
-    // A batch can name one large stored text many times.
+    // A batch can name one large stored text many times, which should be rewritten only once.
     const indexes = new Map<ClassifiedSql, number>();
     const table = new TextTable();
     const statements: Statement[] = [];
     const pace = new Pace();
     for (const { sql, args } of bound) {
-      const text =
-        sql.kind === 'setting'
-          ? table.indexOf(this.#translateSetting(sql))
-          : (indexes.get(sql) ?? table.indexOf(yield* withCounters(sql, counters, isAlone)));
-      indexes.set(sql, text);
-      statements.push({ text, positional: args, named: [] });
-      if (pace.isDue(1 + (sql.text.length >> 2))) yield;
+      let textIndex = indexes.get(sql);
+      // A pragma is translated each time, because its value can change within the batch.
+      if (sql.kind === 'setting') textIndex = table.indexOf(this.#translateSetting(sql));
+      else textIndex ??= table.indexOf(yield* withCounters(sql, counters, changesFrom));
+      indexes.set(sql, textIndex);
+      statements.push({ text: textIndex, positional: args, named: [] });
+      const estimatedTokens = sql.text.length >> 2;
+      if (pace.isDue(1 + estimatedTokens)) yield;
     }
     return { texts: table.texts, statements };
   }
@@ -553,7 +630,8 @@ export class Stream {
     try {
       for (;;) {
         for (const output of chunk.outputs) yield output;
-        // The rest belongs to the last result, which may not have fitted.
+        // The next chunk continues the last result. If `#admit` has replaced that with a failure,
+        // its remaining rows would be taken for the result of the next statement.
         if (chunk.rest === undefined || chunk.outputs.at(-1) instanceof Failure) return;
         chunk = await this.#chunkOf(chunk.rest.next());
       }
@@ -563,7 +641,8 @@ export class Stream {
   }
 
   /**
-   * Keeps the reply out of `#read`, which may stay suspended and must hold only what is charged.
+   * Decodes a reply. If `#read` did so itself, its variables would keep the raw reply in memory for
+   * as long as a slow client leaves it suspended, although only the outputs are charged.
    */
   async #chunkOf(call: Promise<DataReply>): Promise<Chunk> {
     const reply = await call;
@@ -583,13 +662,14 @@ export class Stream {
     atomic: boolean,
   ): Promise<readonly Output[] | Failure> {
     const pragmas = this.#pragmaStatements();
-    const isAlone = statements.length === 1;
-    const reply = await this.#send('request', pragmas.concat(statements), { atomic, isAlone });
+    const changesFrom = changesSourceFor(statements);
+    const reply = await this.#send('request', pragmas.concat(statements), { atomic, changesFrom });
     this.#endTransaction();
     if (reply.kind === 'refused')
       return reply.applied === 'unknown' ? this.#outcomeUnknown(reply) : writeFailure(reply);
     if (reply.rest !== undefined) {
-      // A reader ran it: it was a read after all, in a form that `splitSql` does not recognize.
+      // Only readers send chunks, so this was a read that sql-text.ts took for a write. This path
+      // cannot stream, and the first chunk alone would be an incomplete result.
       reply.rest.close();
       return tooLarge;
     }
@@ -598,15 +678,17 @@ export class Stream {
     const results = outputs.slice(pragmas.length);
     await this.#client.inSlices(this.#updateCounters(statements, results));
     if (reply.error === '') return results;
-    // A script that fails inside its transaction also leaves that unfinished.
+    // A script that fails between its BEGIN and COMMIT has two errors: that of the statement, and
+    // that of the unfinished transaction. The first is the cause.
     return results.find((result) => result instanceof Failure) ?? sqlError(reply.error);
   }
 
+  /** Runs a statement in the transaction that holds the writer. */
   async #runStep(statement: BoundSql): Promise<Output> {
     // Until the transaction changes a row, its connection does not know the stream's changes().
     const isUnchanged = this.#counters.total === this.#transaction?.totalBefore;
-    const isAlone = isUnchanged && this.#counters.changes !== '0';
-    const reply = await this.#send('transaction-run', [statement], { isAlone });
+    const changesFrom = isUnchanged && this.#counters.changes !== '0' ? 'stream' : 'connection';
+    const reply = await this.#send('transaction-run', [statement], { changesFrom });
     if (reply.kind === 'refused') return this.#handleStepRefusal(reply);
     return this.#outputOfStep(statement.sql, reply.json, reply.error);
   }
@@ -614,7 +696,9 @@ export class Stream {
   async #outputOfStep(sql: ClassifiedSql, json: Buffer, error: string): Promise<Output> {
     const output = onlyOutputOf(await this.#outputsOf(json, sql.kind === 'write'));
     this.#counters = countersAfter(this.#counters, sql, output);
-    if (error !== '') this.#endTransaction({ kind: 'failed', reason: rolledBack });
+    // SQL errors are in `output`. A step has an error of its own only after one like OR ROLLBACK.
+    const hasEndedTransaction = error !== '';
+    if (hasEndedTransaction) this.#endTransaction({ kind: 'failed', reason: rolledBack });
     return output;
   }
 
@@ -629,6 +713,7 @@ export class Stream {
 
   /** Reserves memory for an output, or replaces it with an error. */
   #admit(output: Output, isWrite: boolean): Output {
+    // Without the note, a client would take the write to have failed, and might repeat it.
     const note = isWrite ? '; the statement was executed, and this error undoes nothing' : '';
     if (output instanceof Failure) {
       const { code, message } = output;
@@ -668,6 +753,7 @@ export class Stream {
     if (this.isAutocommit) return sqlError('cannot commit - no transaction is active');
     let reply = await this.#sendControl('transaction-commit');
     if (reply.kind === 'refused' && reply.code === 'permission_denied') return failureOf(reply);
+    // The commit may have succeeded, so reporting a failure could make the client write it twice.
     if (reply.kind === 'refused' && reply.applied !== 'no') {
       const outcome = await this.#retryCommit();
       if (outcome === undefined) return this.#outcomeUnknown(reply);
@@ -682,7 +768,11 @@ export class Stream {
     return emptyOutput;
   }
 
-  /** A commit may be repeated. Refusals other than `transaction_ended` concern only the repeat. */
+  /**
+   * Repeats COMMIT until a leader knows its outcome, or returns undefined if none does in time.
+   * That is safe, because a leader only looks up a transaction that is no longer open. Of the
+   * refusals, only `transaction_ended` is an outcome: the others say that the repeat has failed.
+   */
   async #retryCommit(): Promise<DataReply | undefined> {
     const untilMs = performance.now() + commitRetryMsMax;
     const claim = this.#claim && { ...this.#claim, repeatsCommit: true };
@@ -696,7 +786,10 @@ export class Stream {
     return undefined;
   }
 
-  /** With a valid baton it succeeds whatever the leader responds: no baton can commit now. */
+  /**
+   * A refusal by the leader is ignored, unless the baton cannot be confirmed. The stream forgets
+   * the transaction, so nothing will commit it, and the leader rolls it back when its time is up.
+   */
   async #rollback(): Promise<Output> {
     if (this.#state === autocommit) return sqlError('cannot rollback - no transaction is active');
     if (this.#state.kind === 'open') {
@@ -709,6 +802,7 @@ export class Stream {
 
   #endTransaction(next = autocommit): void {
     this.#state = next;
+    // SQLite turns this pragma off at the end of every transaction.
     this.#setPragma('defer_foreign_keys', false);
   }
 
@@ -716,12 +810,16 @@ export class Stream {
     return this.isAutocommit ? failureOf(refusal) : this.#handleStepRefusal(refusal);
   }
 
-  /** Unless the authorizer refused it, the step may have run, and must not be committed later. */
+  /**
+   * After a denial the transaction goes on, because nothing ran. Any other refusal ends it: the
+   * step may have run, and a later COMMIT would include a statement that was reported as failed.
+   */
   #handleStepRefusal(refusal: WriteRefusal): Failure {
     const ranNothing = refusal.code === 'statement_refused' || refusal.code === 'permission_denied';
     return ranNothing ? failureOf(refusal) : this.#abort(transactionLost(refusal));
   }
 
+  /** Gives up the transaction. Returns `reason`, with which later statements fail too. */
   #abort(reason: Failure): Failure {
     this.#releaseWriter();
     const transaction = this.#transaction;
@@ -729,16 +827,18 @@ export class Stream {
     return reason;
   }
 
-  /** Does not wait, because the leader may be gone. */
+  /** Rolls back without waiting: if the leader is gone, that would only delay the response. */
   #releaseWriter(): void {
     if (!this.isAutocommit) void this.#sendControl('transaction-rollback');
   }
 
+  /** Closes the stream, because later statements may depend on whether the write has committed. */
   #outcomeUnknown({ message }: WriteRefusal): Failure {
     this.#isClosed = true;
     const advice = 'The write may or may not have been committed; check before sending it again';
     const failure = this.#abort(new Failure('OUTCOME_UNKNOWN', `${advice} (${message})`));
-    // Nothing more runs, and a check that fails now must not report that nothing ran.
+    // If the claim stayed, a later `checkBaton` could fail and tell the client that nothing of this
+    // request ran. Dropping it is safe, because a closed stream runs nothing more.
     this.#claim = undefined;
     return failure;
   }
@@ -759,9 +859,9 @@ export class Stream {
   #send(
     kind: SqlRequest['kind'],
     bound: readonly BoundSql[],
-    { atomic = false, hasUserLevel = false, isAlone = bound.length === 1 } = {},
+    { atomic = false, hasUserLevel = false, changesFrom = changesSourceFor(bound) }: SendOptions = {},
   ): Promise<DataReply> {
-    const translation = this.#client.inSlices(this.#translateAll(bound, isAlone));
+    const translation = this.#client.inSlices(this.#translateAll(bound, changesFrom));
     return andThen(translation, (sql) => this.#sendSql(kind, sql, atomic, hasUserLevel));
   }
 
@@ -778,7 +878,8 @@ export class Stream {
   async #sendWithClaim(request: SqlRequest): Promise<DataReply> {
     const reply = await this.#client.send({ ...request, claim: this.#claim });
     if (reply.kind === 'results') this.#claim = undefined;
-    // A refusal may be due to the baton, or may have come before the leader saw that.
+    // A refusal does not tell whether the baton is valid: the leader may have rejected the claim,
+    // accepted it and refused the statement, or never seen the call.
     else await this.checkBaton();
     return reply;
   }
@@ -787,6 +888,14 @@ export class Stream {
 const onlyOutputOf = (results: readonly Output[] | Failure): Output =>
   results instanceof Failure ? results : (results[0] ?? emptyOutput);
 
+/** Statements of one call share a connection, where changes() must report the preceding one. */
+const changesSourceFor = (statements: readonly BoundSql[]): ChangesSource =>
+  statements.length === 1 ? 'stream' : 'connection';
+
+/**
+ * Whether the leader is likely to run a statement with BEGIN. An estimate of the size is enough:
+ * the leader skips a statement that is too large, and that is then sent again by itself.
+ */
 const mayGoWithBegin = ({ sql, args }: BoundSql): boolean => {
   if (sql.kind !== 'read' && sql.kind !== 'write' && sql.kind !== 'savepoint') return false;
   let size = sql.text.length;
@@ -795,14 +904,15 @@ const mayGoWithBegin = ({ sql, args }: BoundSql): boolean => {
   return size <= firstStepBytesMax;
 };
 
-/** A write or BEGIN that has waited too long for the writer fails as it would in SQLite. */
+/** After too long a wait for the writer, the code is SQLITE_BUSY, which clients know to retry. */
 const writeFailure = (refusal: WriteRefusal): Failure =>
   refusal.code === 'timeout' && refusal.applied === 'no' ? databaseLocked : failureOf(refusal);
 
 const beginFailure = (refusal: WriteRefusal): Failure => {
-  // The first statement gets the error that a later one would.
+  // This is about the statement that went with BEGIN. It gets the same error as if sent by itself.
   if (refusal.code === 'statement_too_expensive') return transactionLost(refusal);
-  // Even if it has begun, nothing can commit a transaction whose ID was lost.
+  // The outcome is never in doubt: even if the transaction has begun, no client has its ID to
+  // commit.
   return writeFailure({ ...refusal, applied: 'no' });
 };
 

@@ -10,7 +10,7 @@ test('DOS-12 a text with many counters takes little more memory than its charact
   const sql = { kind: 'read', text: `SELECT ${'changes(),'.repeat(calls)}1` } as const;
   collectGarbage();
   const before = process.memoryUsage().heapUsed;
-  const text = atOnce(withCounters(sql, initialCounters, true));
+  const text = atOnce(withCounters(sql, initialCounters, 'stream'));
   collectGarbage();
   const grownBytes = process.memoryUsage().heapUsed - before;
   assert.ok(grownBytes < 3 * text.length, `${grownBytes} bytes for ${text.length} characters`);

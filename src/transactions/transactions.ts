@@ -101,6 +101,11 @@ interface OpenTransaction {
 const idBytes = 16;
 /** For each user, the reasons of this many lost transactions are kept for their next steps. */
 const reasonsMax = 1024;
+/**
+ * Each user's cache of reasons takes tens of KiB, so a hijacked API server could fill the node's
+ * memory by inventing users. Without its reason, a step only gets a less specific error.
+ */
+export const usersWithReasonsMax = 2048;
 
 /** With these codes and `applied: no`, the API server retries on the next leader. */
 const leadershipCodes = new Set(['no_leader', 'not_leader', 'leadership_lost']);
@@ -144,7 +149,9 @@ export class LeaderTransactions {
   readonly #random: Pick<Random, 'bytes'>;
   #open: OpenTransaction | undefined;
   /** Why transactions ended without a commit: by user, then by id. */
-  readonly #reasons = new Map<string, LRUCache<string, WriteRefusal>>();
+  readonly #reasons = new LRUCache<string, LRUCache<string, WriteRefusal>>({
+    max: usersWithReasonsMax,
+  });
 
   constructor(writes: WritePath, random: Pick<Random, 'bytes'>) {
     this.#writes = writes;

@@ -1,6 +1,6 @@
 // Expiry of interactive transactions, over the real sequencer and writer.
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { cryptoRandom } from '#io/random.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { executeJson, requestOf, temporaryDirectory, writerIn } from '#test/db/support.ts';
@@ -9,6 +9,7 @@ import {
   type TransactionAction,
   type TransactionReply,
   LeaderTransactions,
+  usersWithReasonsMax,
 } from '#transactions/transactions.ts';
 
 test('each step restarts the idle timeout, and its expiry undoes the transaction', async (t) => {
@@ -48,7 +49,7 @@ test('each step restarts the idle timeout, and its expiry undoes the transaction
   assert.match(await run(second.id, 'INSERT INTO t VALUES (1)'), /"rows_affected":1/);
 });
 
-test("DOS-41 a user learns why its transaction ended, however many another user's did", async (t) => {
+const expiringTransactions = (t: TestContext) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const { writes, close } = openLocalWrites(writerIn(t, temporaryDirectory(t)), () => undefined);
   t.after(close);
@@ -63,9 +64,24 @@ test("DOS-41 a user learns why its transaction ended, however many another user'
     t.mock.timers.tick(opened.idleMs);
     return opened.id;
   };
+  return { send, openAndExpire };
+};
+
+test("DOS-41 a user learns why its transaction ended, however many another user's did", async (t) => {
+  const { send, openAndExpire } = expiringTransactions(t);
   const id = await openAndExpire('ada');
   for (let count = 0; count < 1100; count++) await openAndExpire('bob');
   const reply = await send('ada', { kind: 'inspect', id });
   assert.equal(reply.kind, 'refused');
   assert.match(reply.message, /db\.transactionIdleMs/);
+});
+
+test('reasons are kept for a bounded number of users, and a forgotten rollback cannot commit', async (t) => {
+  const { send, openAndExpire } = expiringTransactions(t);
+  const id = await openAndExpire('ada');
+  for (let count = 0; count < usersWithReasonsMax; count++) await openAndExpire(`user-${count}`);
+  const reply = await send('ada', { kind: 'commit', id, key: '' });
+  assert.equal(reply.kind, 'refused');
+  assert.deepEqual([reply.code, reply.applied], ['transaction_ended', 'no']);
+  assert.match(reply.message, /no such transaction/);
 });

@@ -52,7 +52,6 @@ export const findClosingQuote = (source: string, open: number): number => {
   return at;
 };
 
-
 /** `splitJsonElements` reads this many characters in less than a millisecond. */
 const splitSliceLength = 64 * 1024;
 

@@ -7,7 +7,10 @@ import type { Ready } from './ready.ts';
 import { type HardState, indexAfter, indexZero, type LogIndex, type Term } from './types.ts';
 
 /** State for the driver to write, in this order, with one sync. */
-export type UnwrittenBatch = Pick<Ready, 'sequence' | 'snapshot' | 'truncateFrom' | 'entries' | 'hardState'>;
+export type UnwrittenBatch = Pick<
+  Ready,
+  'sequence' | 'snapshot' | 'truncateFrom' | 'entries' | 'hardState'
+>;
 
 interface PendingBatch {
   readonly sequence: number;

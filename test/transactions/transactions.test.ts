@@ -6,9 +6,9 @@ import { renderBits } from '#protocol/outcome.ts';
 import { executeJson, requestOf, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { openLocalWrites } from '#test/http/local-writes.ts';
 import {
+  LeaderTransactions,
   type TransactionAction,
   type TransactionReply,
-  LeaderTransactions,
   usersWithReasonsMax,
 } from '#transactions/transactions.ts';
 

@@ -2,7 +2,7 @@
 // savepoint that begins a transaction, and pragmas that outlive a lost transaction.
 import { type ApiClient, workTimeoutMs } from '#cli/client/api-client.ts';
 import { CodedError } from '#errors.ts';
-import { firstKeyword, noOperation, type ClassifiedSql, splitSql } from '#http/hrana/sql-text.ts';
+import { type ClassifiedSql, firstKeyword, noOperation, splitSql } from '#http/hrana/sql-text.ts';
 import { atOnce } from '#protocol/sliced.ts';
 import { quoteName } from '#sql/names.ts';
 import { nameOf, tokensOf } from '#sql/tokenizer.ts';

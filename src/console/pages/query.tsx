@@ -2,7 +2,7 @@
 
 import type { EditorView } from '@codemirror/view';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { type Outcome, runOwnQuery, ClientStream } from '#console/api/hrana.ts';
+import { ClientStream, type Outcome, runOwnQuery } from '#console/api/hrana.ts';
 import { listedTables, may } from '#console/api/session.ts';
 import { quoteName, storageClassOf, textOf } from '#console/sql/values.ts';
 import { Button, Empty, Notice, Panel, Spinner } from '#console/widgets/basics.tsx';

@@ -6,7 +6,13 @@ import { Pace, type Sliced } from '#protocol/sliced.ts';
 import { keywordOf, tokenFrom } from '#sql/tokenizer.ts';
 import { Failure } from './messages.ts';
 import type { Output } from './results.ts';
-import { firstKeyword, itemsOfToken, joinStatements, type ClassifiedSql, tokensIn } from './sql-text.ts';
+import {
+  type ClassifiedSql,
+  firstKeyword,
+  itemsOfToken,
+  joinStatements,
+  tokensIn,
+} from './sql-text.ts';
 
 /**
  * The values of last_insert_rowid(), changes() and total_changes(). They are decimal strings,
@@ -45,7 +51,11 @@ export type ChangesSource = 'stream' | 'connection';
  * @param counters `total` must be from before the connection's first statement. The connection adds
  *   its own changes, which would otherwise count twice.
  */
-export function* withCounters(sql: ClassifiedSql, counters: StreamCounters, changesFrom: ChangesSource): Sliced<string> {
+export function* withCounters(
+  sql: ClassifiedSql,
+  counters: StreamCounters,
+  changesFrom: ChangesSource,
+): Sliced<string> {
   const { text, parts } = sql;
   if (!mentionsCounter.test(text)) return text;
   const pace = new Pace();
@@ -81,7 +91,11 @@ export function* withCounters(sql: ClassifiedSql, counters: StreamCounters, chan
 }
 
 /** A connection's counters start at 0, so they are right as long as the stream's are 0 too. */
-const needsReplacement = (name: string, counters: StreamCounters, changesFrom: ChangesSource): boolean => {
+const needsReplacement = (
+  name: string,
+  counters: StreamCounters,
+  changesFrom: ChangesSource,
+): boolean => {
   if (name === 'LAST_INSERT_ROWID') return counters.rowid !== '0';
   if (name === 'TOTAL_CHANGES') return counters.total !== '0';
   return name === 'CHANGES' && changesFrom === 'stream';
@@ -93,7 +107,8 @@ const needsReplacement = (name: string, counters: StreamCounters, changesFrom: C
  */
 const replacementOf = (name: string, call: string, counters: StreamCounters): string => {
   // Once the connection has inserted a row, its own rowid is the later one.
-  if (name === 'LAST_INSERT_ROWID') return `iif(/*stream*/last_insert_rowid(),${call},${counters.rowid})`;
+  if (name === 'LAST_INSERT_ROWID')
+    return `iif(/*stream*/last_insert_rowid(),${call},${counters.rowid})`;
   if (name === 'TOTAL_CHANGES') return `(/*stream*/${call}+${counters.total})`;
   return `iif(/*stream*/0,${call},${counters.changes})`;
 };
@@ -105,7 +120,11 @@ const replacementOf = (name: string, call: string, counters: StreamCounters): st
 export const withOriginalColumnNames = (cols: string): string => cols.replace(replacedCall, '$1$2');
 
 /** The counters after a statement has run. */
-export const countersAfter = (before: StreamCounters, sql: ClassifiedSql, result: Output): StreamCounters => {
+export const countersAfter = (
+  before: StreamCounters,
+  sql: ClassifiedSql,
+  result: Output,
+): StreamCounters => {
   const isScript = sql.parts !== undefined;
   const mayChangeRows = sql.kind === 'write' && (isScript || dataVerbs.has(firstKeyword(sql)));
   if (!mayChangeRows) return before;

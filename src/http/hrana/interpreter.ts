@@ -24,8 +24,21 @@ import {
   type SqlSource,
   type StreamRequest,
 } from './messages.ts';
-import { emptyOutput, interruptedResultEnd, isLast, type Output, renderEntries, renderResult } from './results.ts';
-import { joinStatements, noOperation, parameterNames, type ClassifiedSql, splitSql } from './sql-text.ts';
+import {
+  emptyOutput,
+  interruptedResultEnd,
+  isLast,
+  type Output,
+  renderEntries,
+  renderResult,
+} from './results.ts';
+import {
+  type ClassifiedSql,
+  joinStatements,
+  noOperation,
+  parameterNames,
+  splitSql,
+} from './sql-text.ts';
 import type { BoundSql, PendingStep, Series, Stream } from './stream.ts';
 
 /** What a transport puts around the response to a request. */
@@ -467,7 +480,9 @@ const lastSqlBeforeClose = (requests: readonly StreamRequest[]): number => {
   );
 };
 
-const onlyStatementOf = (statements: readonly ClassifiedSql[] | Failure): ClassifiedSql | Failure => {
+const onlyStatementOf = (
+  statements: readonly ClassifiedSql[] | Failure,
+): ClassifiedSql | Failure => {
   if (statements instanceof Failure) return statements;
   return statements.length > 1 ? manyStatements : (statements[0] ?? noOperation);
 };
@@ -500,7 +515,9 @@ const withWritesJoined = (statements: readonly ClassifiedSql[]): readonly Classi
  * @returns the leading reads and pragmas, the joined write, and the trailing reads and pragmas.
  *   Undefined if nothing writes, or if a statement that only the stream can run is in the way.
  */
-const withScriptJoined = (statements: readonly ClassifiedSql[]): readonly ClassifiedSql[] | undefined => {
+const withScriptJoined = (
+  statements: readonly ClassifiedSql[],
+): readonly ClassifiedSql[] | undefined => {
   const hasEffect = ({ kind }: ClassifiedSql): boolean => kind !== 'read' && kind !== 'setting';
   // SQLite does not know READONLY, and a log entry has one setting for foreign keys throughout.
   const needsStream = (sql: ClassifiedSql): boolean =>
@@ -543,7 +560,9 @@ const batchTransactionAt = (
 };
 
 const isRollbackUnlessSuccessOf = (commitStep: number, step: BoundStep | undefined): boolean =>
-  sqlOf(step)?.kind === 'rollback' && step?.condition?.type === 'not' && requiresSuccessOf(commitStep, step.condition.cond);
+  sqlOf(step)?.kind === 'rollback' &&
+  step?.condition?.type === 'not' &&
+  requiresSuccessOf(commitStep, step.condition.cond);
 
 /**
  * If step `at` is a BEGIN that takes the writer, returns the statement that can be sent with it.

@@ -496,7 +496,8 @@ class SocketSession {
   }
 }
 
-const isInUse = ({ stream, cursor }: OpenStream): boolean => !stream.isAutocommit || cursor !== undefined;
+const isInUse = ({ stream, cursor }: OpenStream): boolean =>
+  !stream.isAutocommit || cursor !== undefined;
 
 /** Returns what `parse` returns, or why it refused. */
 function* refusalOr<Parsed>(parse: Sliced<Parsed>): Sliced<Parsed | Failure> {

@@ -75,7 +75,8 @@ export const joinStatements = (parts: readonly ClassifiedSql[]): ClassifiedSql =
 });
 
 /** The first keyword of a statement, in upper case. */
-export const firstKeyword = ({ text }: ClassifiedSql): string => keywordOf(text, tokenFrom(text, 0));
+export const firstKeyword = ({ text }: ClassifiedSql): string =>
+  keywordOf(text, tokenFrom(text, 0));
 
 /**
  * The names of the parameters with their prefixes, as sqlite3_bind_parameter_name() returns them.
@@ -141,6 +142,7 @@ const classifyStatement = (script: string, scriptTokens: readonly Token[]): Clas
     const hasAllTokens = tokens.length < tokensMax - 1;
     return { kind: hasAllTokens ? 'read' : 'write', text };
   }
+  // VACUUM changes no data, but sent as a query it would do nothing.
   return { kind: access === 'read' && verb !== 'VACUUM' ? 'read' : 'write', text };
 };
 

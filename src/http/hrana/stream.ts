@@ -29,16 +29,16 @@ import {
 } from './batons.ts';
 import {
   type ChangesSource,
-  type StreamCounters,
   countersAfter,
   initialCounters,
+  type StreamCounters,
   withCounters,
   withOriginalColumnNames,
 } from './counters.ts';
-import { type DataReply, type DataClient, failureOf } from './data-client.ts';
+import { type DataClient, type DataReply, failureOf } from './data-client.ts';
 import { Failure, type JsonOrFailure } from './messages.ts';
 import { decodeOutputs, emptyOutput, type Output } from './results.ts';
-import { firstKeyword, noOperation, type ClassifiedSql } from './sql-text.ts';
+import { type ClassifiedSql, firstKeyword, noOperation } from './sql-text.ts';
 
 /** A statement with the values of its parameters, by position. */
 export interface BoundSql {
@@ -140,7 +140,8 @@ const commitRetryMs = 200;
 const commitRetryMsMax = 20_000;
 
 const sqlError = (message: string): Failure => new Failure('SQLITE_ERROR', message);
-const syntaxError = (sql: ClassifiedSql): Failure => sqlError(`syntax error in ${firstKeyword(sql)}`);
+const syntaxError = (sql: ClassifiedSql): Failure =>
+  sqlError(`syntax error in ${firstKeyword(sql)}`);
 const readOnlyViolation = new Failure('SQLITE_READONLY', 'attempt to write a readonly database');
 const foreignKeyViolation = new Failure('SQLITE_CONSTRAINT', 'FOREIGN KEY constraint failed');
 const databaseLocked = new Failure('SQLITE_BUSY', 'database is locked');
@@ -322,7 +323,8 @@ export class Stream {
       else if (endsTransaction && !isConditional) endsInAutocommit = true;
     }
     const setsPragma = steps.some(({ sql }) => sql.kind === 'setting' && sql.isOn !== undefined);
-    if (!endsInAutocommit || setsPragma || this.#storedTexts.size > 0) return { key: this.#newKey() };
+    if (!endsInAutocommit || setsPragma || this.#storedTexts.size > 0)
+      return { key: this.#newKey() };
 
     const pragmas = this.#pragmas;
     const staysUnchanged = startsInAutocommit && steps.every(({ sql }) => sql.kind === 'read');
@@ -530,7 +532,10 @@ export class Stream {
   }
 
   /** Returns Hrana's DescribeResult as JSON. `parameters` are from `parameterNames`. */
-  async describe(sql: ClassifiedSql, parameters: readonly (string | null)[]): Promise<JsonOrFailure> {
+  async describe(
+    sql: ClassifiedSql,
+    parameters: readonly (string | null)[],
+  ): Promise<JsonOrFailure> {
     const cols = await this.#columnsOf(sql);
     if (cols instanceof Failure) return cols;
     const json = JSON.stringify({
@@ -859,7 +864,11 @@ export class Stream {
   #send(
     kind: SqlRequest['kind'],
     bound: readonly BoundSql[],
-    { atomic = false, hasUserLevel = false, changesFrom = changesSourceFor(bound) }: SendOptions = {},
+    {
+      atomic = false,
+      hasUserLevel = false,
+      changesFrom = changesSourceFor(bound),
+    }: SendOptions = {},
   ): Promise<DataReply> {
     const translation = this.#client.inSlices(this.#translateAll(bound, changesFrom));
     return andThen(translation, (sql) => this.#sendSql(kind, sql, atomic, hasUserLevel));

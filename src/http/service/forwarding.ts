@@ -177,7 +177,8 @@ export class ForwardedRequests {
       }
       let resultId = '';
       if (rest !== undefined) {
-        resultId = request === undefined ? message.transactionId : newRoutedId(holder, cryptoRandom);
+        resultId =
+          request === undefined ? message.transactionId : newRoutedId(holder, cryptoRandom);
         this.#results.set(resultId, rest);
       } else if (request === undefined) this.#results.delete(message.transactionId);
       const microseconds = Math.round((nowMs() - startedMs) * 1000);

@@ -36,7 +36,7 @@ import { beginsHold, extendDeadline, FairQueue, type PendingWrite } from './fair
 import { type EntryOutcome, ProposedWrites } from './proposed-writes.ts';
 
 /** Requests to execute as the entries from `firstIndex` on. */
-export interface Batch {
+export interface SequencedBatch {
   readonly term: number;
   readonly firstIndex: number;
   /**
@@ -72,13 +72,13 @@ export interface SequencedWriter {
   /** Applies the log up to `index`, in this process or the next. Reports `applied`. */
   applyThrough(index: LogIndex): void;
   /** Executes at least the first request, and leaves the transaction open. */
-  execute(batch: Batch, done: (results: readonly SequencedResult[]) => void): void;
+  execute(batch: SequencedBatch, done: (results: readonly SequencedResult[]) => void): void;
   /** Opens a held transaction. */
   begin(request: WriteRequest, done: StepDone): void;
   /** Executes statements in the held transaction. */
   run(request: WriteRequest, done: StepDone): void;
   /** Turns the held transaction into an executed batch of one request. */
-  finish(batch: Batch, done: (results: readonly SequencedResult[]) => void): void;
+  finish(batch: SequencedBatch, done: (results: readonly SequencedResult[]) => void): void;
   /**
    * Commits the open transaction, which holds exactly these entries. Reports `applied`. Returns
    * false if the call is postponed, so that a later one would overtake it.

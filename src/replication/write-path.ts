@@ -39,7 +39,7 @@ import { ApplyFeed } from './apply-feed.ts';
 import type { ConfigurationStore } from './configuration-store.ts';
 import type { RaftDriver } from './raft-driver.ts';
 import {
-  type Batch,
+  type SequencedBatch,
   type SequencedResult,
   type SequencedWriter,
   Sequencer,
@@ -192,7 +192,7 @@ export class WritePath implements SequencedWriter {
     this.feed.committed(index);
   }
 
-  execute(batch: Batch, done: (results: readonly SequencedResult[]) => void): void {
+  execute(batch: SequencedBatch, done: (results: readonly SequencedResult[]) => void): void {
     const { term, firstIndex, firstTicket } = batch;
     const timeMs = this.#options.clock.wallMs();
     const requests = batch.requests.map(({ command, render }, offset) => ({
@@ -273,7 +273,7 @@ export class WritePath implements SequencedWriter {
   }
 
   /** The command has no statements: it carries the idempotency key of the commit. */
-  finish(batch: Batch, done: (results: readonly SequencedResult[]) => void): void {
+  finish(batch: SequencedBatch, done: (results: readonly SequencedResult[]) => void): void {
     const [request] = batch.requests;
     invariant(request !== undefined, 'a batch must not be empty');
     const { idempotency, requestId } = decodeCommand(request.command);

@@ -7,7 +7,7 @@ import type { WriteRequest } from '#protocol/write-request.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import { ClusterClock } from '#replication/cluster-clock.ts';
 import {
-  type Batch,
+  type SequencedBatch,
   type SequencedResult,
   type SequencedWriter,
   Sequencer,
@@ -176,7 +176,7 @@ export class ModelWriter implements SequencedWriter {
     this.#applyFromLog();
   }
 
-  execute(batch: Batch, done: (executions: readonly SequencedResult[]) => void): void {
+  execute(batch: SequencedBatch, done: (executions: readonly SequencedResult[]) => void): void {
     if (this.#isTransferPlanned) this.#fail('begins a batch during a transfer');
     this.#noteStart('earlyBatches');
     this.#call((process) => {
@@ -214,7 +214,7 @@ export class ModelWriter implements SequencedWriter {
     });
   }
 
-  finish(batch: Batch, done: (executions: readonly SequencedResult[]) => void): void {
+  finish(batch: SequencedBatch, done: (executions: readonly SequencedResult[]) => void): void {
     // Checking deferred keys can take long enough for two elections.
     if (this.#world.random.chance(0.25)) this.#extraDelayMs = 90;
     this.#call(() => {
@@ -288,7 +288,7 @@ export class ModelWriter implements SequencedWriter {
 
   #executeOne(
     transaction: Transaction,
-    batch: Batch,
+    batch: SequencedBatch,
     command: Command,
   ): SequencedResult | undefined {
     const executed = this.#executeOrHang(transaction.state, command);

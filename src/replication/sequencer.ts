@@ -127,8 +127,6 @@ interface Executing {
    * transaction cannot, because the effects of its steps are lost with it.
    */
   readonly origin: 'queued' | 'held';
-  /** One of its requests or steps changes the schema or loads data; see `WriteRequest.long`. */
-  readonly long: boolean;
   /** The request that was running at the last tick, and since when. */
   running: PendingWrite | undefined;
   sinceMs: number;
@@ -146,8 +144,6 @@ interface Holding {
   readonly watchdog: Watchdog;
   /** The step that the writer is running. Undefined while it waits for the client. */
   step: PendingWrite | undefined;
-  /** One of its steps was `long`. */
-  long: boolean;
   lastTickMs: number;
   /** The total time of its steps. */
   runningMs: number;
@@ -161,11 +157,8 @@ interface Replicating {
   readonly term: number;
   readonly lastIndex: number;
   readonly entries: readonly Entry[];
-  /**
-   * Its COMMIT reloads the schema, loads data or does maintenance. The next batch waits for the
-   * reply to that, or the time would count against the limit of its first request.
-   */
-  readonly hasLongCommit: boolean;
+  /** The next batch or BEGIN waits for the reply to this COMMIT, instead of following it. */
+  readonly commitsAlone: boolean;
 }
 
 type State = Following | Executing | Holding | Replicating;
@@ -178,6 +171,13 @@ const barriersMax = 16_384;
 const barrierDeadlineMs = 30_000;
 /** A deposed leader lets a request finish within this time, which is cheaper than a new writer. */
 const deposedGraceMs = 100;
+
+/**
+ * Whether its COMMIT reloads the schema, loads data or does maintenance. That time would count
+ * against the limit of a request that is sent behind it.
+ */
+const hasLongCommit = ({ write, outcome }: ExecutedWrite): boolean =>
+  write.request.long === true || outcome === undefined;
 
 const queueFull = refused('queue_full', 'too many writes are waiting; try again');
 const waitedTooLong = refused('timeout', 'the writer was busy for too long; try again');
@@ -288,7 +288,6 @@ export class Sequencer {
       respond(blocked);
       return;
     }
-    state.long ||= request.long === true;
     this.#writer.run(request, this.#beginStep(state, { request, respond, queuedMs: this.#now() }));
   }
 
@@ -297,7 +296,7 @@ export class Sequencer {
     const state = this.#requireIdleHold();
     const nowMs = this.#now();
     this.#queue.charge(request.user, nowMs - state.sinceMs, nowMs);
-    this.#execute([{ request, respond, queuedMs: nowMs }], state.term, state.baseIndex, state);
+    this.#execute([{ request, respond, queuedMs: nowMs }], state.term, state.baseIndex, 'held');
   }
 
   /** Rolls the held transaction back, killing a step that runs. Its `onLost` gets `reason`. */
@@ -353,7 +352,7 @@ export class Sequencer {
       this.#state = following;
       this.#queue.endTurn(this.#now());
       const isSent = this.#writer.commit(state.entries);
-      if (isSent && !state.hasLongCommit) this.#committingIndex = state.lastIndex;
+      if (isSent && !state.commitsAlone) this.#committingIndex = state.lastIndex;
       if (this.#queue.size > 0) this.#options.wake();
     }
     if (this.#state === following) this.#writer.applyThrough(index);
@@ -423,7 +422,7 @@ export class Sequencer {
     const [first] = writes;
     if (first === undefined) this.#proposeBarrier();
     else if (beginsHold(first)) this.#beginHold(first, term, lastIndex);
-    else this.#execute(writes, term, lastIndex);
+    else this.#execute(writes, term, lastIndex, 'queued');
   }
 
   /** Enforces limits and deadlines. Call it every 10 ms or so. */
@@ -485,7 +484,12 @@ export class Sequencer {
     });
   }
 
-  #execute(writes: readonly PendingWrite[], term: number, baseIndex: number, hold?: Holding): void {
+  #execute(
+    writes: readonly PendingWrite[],
+    term: number,
+    baseIndex: number,
+    origin: Executing['origin'],
+  ): void {
     const firstTicket = this.#nextTicket;
     this.#nextTicket += writes.length;
     const state: Executing = {
@@ -494,8 +498,7 @@ export class Sequencer {
       baseIndex,
       firstTicket,
       writes,
-      origin: hold === undefined ? 'queued' : 'held',
-      long: hold?.long ?? writes.some(({ request }) => request.long === true),
+      origin,
       running: undefined,
       sinceMs: this.#now(),
       watchdog: new Watchdog(this.#options.residentBytesMax),
@@ -539,11 +542,13 @@ export class Sequencer {
     }
     const entries = finished.length === 0 ? [] : this.#propose(finished);
     const { lastIndex } = this.#raft;
-    const hasLongCommit = state.long || finished.some(({ outcome }) => outcome === undefined);
+    // Following the COMMIT of a held transaction would be safe, but it lowers the rate of an
+    // application's transactions (`npm run bench -- application`).
+    const commitsAlone = state.origin === 'held' || finished.some(hasLongCommit);
     // A held transaction cannot return to the queue, so it was proposed even if displaced.
     // It is then applied from the log, with the same effect: the entries between changed no data.
     if (entries.length === 0 || displaced) this.#rollBack();
-    else this.#state = { kind: 'replicating', term, lastIndex, entries, hasLongCommit };
+    else this.#state = { kind: 'replicating', term, lastIndex, entries, commitsAlone };
   }
 
   /** Appends all of the entries, or none and refuses their requests. */
@@ -690,7 +695,6 @@ export class Sequencer {
       sinceMs: nowMs,
       watchdog: new Watchdog(this.#options.residentBytesMax),
       step: undefined,
-      long: false,
       lastTickMs: nowMs,
       runningMs: 0,
       blockingMs: 0,

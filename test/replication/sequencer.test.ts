@@ -46,13 +46,16 @@ const openLeader = () => {
   let nowMs = 0;
   let ticket = 0;
   let finishExecuting: () => void = assert.fail;
+  const execute: SequencerOptions['writer']['execute'] = ({ firstTicket }, done) => {
+    ticket = firstTicket;
+    const data = Buffer.of(1);
+    finishExecuting = () =>
+      done([{ kind: 'entry', data, outcome: { kind: 'conflict' }, wallMs: 0 }]);
+  };
   const sequencer = openSequencer(raft, () => nowMs, {
-    execute: ({ firstTicket }, done) => {
-      ticket = firstTicket;
-      const data = Buffer.of(1);
-      finishExecuting = () =>
-        done([{ kind: 'entry', data, outcome: { kind: 'conflict' }, wallMs: 0 }]);
-    },
+    execute,
+    begin: (_request, done) => done({ kind: 'outcome', index: 0, outcome: noResults }),
+    finish: execute,
     usage: () => ({ ticket, cpuMs: nowMs, residentBytes: 0 }),
     applyThrough: () => undefined,
     commit: () => true,
@@ -104,6 +107,28 @@ test('the next batch follows COMMIT at once, except after a schema change', () =
     runUntilCommit();
     assert.deepEqual([sequencer.state, replies], [long ? 'following' : 'executing', []]);
   }
+});
+
+test('the next batch waits for the reply to the COMMIT of a held transaction', () => {
+  const { sequencer, submit, runUntilCommit, last } = openLeader();
+  const request = {
+    user: 'first',
+    requestId: '',
+    command: Buffer.of(1),
+    render: 1,
+    limit: { ms: 60_000, name: 'limit' },
+    deadlineMs: 30_000,
+  };
+  const ignore = (): void => undefined;
+  sequencer.hold(request, ignore, ({ message }) => assert.fail(message));
+  sequencer.advance();
+  submit('second');
+  sequencer.commitHeld(request, ignore);
+  runUntilCommit();
+  const stateBeforeReply = sequencer.state;
+  sequencer.applied([last()], []);
+  sequencer.advance();
+  assert.deepEqual([stateBeforeReply, sequencer.state], ['following', 'executing']);
 });
 
 test('a COMMIT that fails does not fail the batch that follows it', () => {

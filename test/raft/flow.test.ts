@@ -206,7 +206,11 @@ test('a rejection never backs off below the match index', () => {
   node.sent();
   const reply = { kind: 'append-reply', from: b, to: a, term: term(2), accepted: false } as const;
   const none = { hintIndex: logIndex(0), hintTerm: term(0), lastIndex: logIndex(0) };
-  const [probe] = appendsTo('b', node.receive({ ...reply, rejectedIndex: logIndex(2), ...none }));
+  node.receive({ ...reply, rejectedIndex: logIndex(2), ...none });
+  const [probe] = appendsTo(
+    'b',
+    node.receive({ kind: 'heartbeat-reply', from: b, to: a, term: term(2), readContext: 0 }),
+  );
   assert.equal(probe?.prevIndex, 2);
   node.cluster.tick('a', 2);
   const heartbeats = node.sent().find(({ kind, to }) => kind === 'heartbeat' && to === 'b');

@@ -228,3 +228,17 @@ tests:
             exp_annotations:
               summary: n1 does not know whether new writes are archived
               action: "Check that the leader has the `backup.auto` settings, and reaches the store."
+  - interval: 1m
+    input_series:
+      - series: stockade_alarm{instance="n1", alarm="users_differ"}
+        values: 1x5
+    alert_rule_test:
+      - { eval_time: 2m, alertname: StockadeAlarm, exp_alerts: [] }
+      - { eval_time: 2m, alertname: StockadeUsersDiffer, exp_alerts: [] }
+      - eval_time: 4m
+        alertname: StockadeUsersDiffer
+        exp_alerts:
+          - exp_labels: { severity: page, instance: n1, alarm: users_differ }
+            exp_annotations:
+              summary: n1 has other users than another node
+              action: Give all nodes the same auth file. A revoked credential may still work.

@@ -25,11 +25,19 @@ groups:
           summary: "{{ $labels.instance }} is running but not ready"
           action: "Run `stockade status` on the node to see the reason."
       - alert: StockadeAlarm
-        expr: stockade_alarm{alarm!~"settings_differ|renewer_missing"} == 1
+        expr: stockade_alarm{alarm!~"settings_differ|renewer_missing|users_differ"} == 1
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} has an active alarm"
           action: "Run `stockade status`, and look up the alarm in docs/guides/monitoring.md."
+      - alert: StockadeUsersDiffer
+        expr: stockade_alarm{alarm="users_differ"} == 1
+        # A new auth file does not reach all nodes at once.
+        for: 3m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} has other users than another node"
+          action: Give all nodes the same auth file. A revoked credential may still work.
       - alert: StockadeVotersMisconfigured
         expr: stockade_alarm{alarm=~"settings_differ|renewer_missing"} == 1
         labels: { severity: ticket }

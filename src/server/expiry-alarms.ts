@@ -27,11 +27,15 @@ export type Expiries = Message<typeof expiriesSchema>;
 /** The most items that an alarm names. */
 const itemsMax = 10;
 
-/** @param reports one from each running API server */
+/**
+ * @param reports one from each running API server
+ * @param isManual the setting `ca.manual`
+ */
 export const updateExpiryAlarms = (
   reports: readonly Expiries[],
   alarms: Alarms,
   nowMs: number,
+  isManual: boolean,
 ): void => {
   // The servers are restarting.
   if (reports.length === 0) return;
@@ -42,7 +46,7 @@ export const updateExpiryAlarms = (
   const certificates = reports
     .flatMap((report) => report.certificates)
     .filter((expiry) => expiryStateOf(expiry, nowMs) !== 'good')
-    .map((expiry) => describeRenewalNeeded(expiry, nowMs));
+    .map((expiry) => describeRenewalNeeded(expiry, nowMs, isManual));
   update('certificate_expiring', certificates);
   const all = (key: 'tokens' | 'issuers') => reports.flatMap((report) => report[key]);
   update('token_expiring', all('tokens'));

@@ -31,6 +31,8 @@ const textBytesMax = 1024 * 1024;
 const compareIntervalMs = 2000;
 /** A change takes a moment to reach every node, so only a lasting difference raises the alarm. */
 const differingRoundsMin = 3;
+/** A tool that distributes files takes longer. A kubelet needs up to 90 s to update a Secret. */
+const differingFileRoundsMin = 120_000 / compareIntervalMs;
 const callTimeoutMs = 2000;
 /** How long a change waits for connected members to enforce it. */
 const confirmTimeoutMs = 5000;
@@ -248,14 +250,15 @@ export class NodeUsers {
 
   /** The leader compares its users with every member's, and the others with the leader's. */
   async #compare(): Promise<void> {
-    const { node } = this.#options;
+    const { node, config } = this.#options;
     const { role, leader } = node.raft.softState;
     if (leader === undefined) return;
     const names = role === 'leader' ? undefined : [leader];
     const { differing } = await this.#compareDigests(this.#digest, names);
     this.#differingRounds = differing.length === 0 ? 0 : this.#differingRounds + 1;
     if (differing.length === 0) node.alarms.clear('users_differ');
-    if (this.#differingRounds < differingRoundsMin) return;
+    const roundsMin = config.auth.source === 'file' ? differingFileRoundsMin : differingRoundsMin;
+    if (this.#differingRounds < roundsMin) return;
     node.alarms.raise(
       'users_differ',
       `the users of this node differ from those of ${differing.join(', ')}: give all nodes the same auth file and auth.source, or run stockade user apply FILE`,

@@ -50,14 +50,25 @@ export const describeExpiry = (expiry: CertificateExpiry, nowMs: number): string
     ? `certificate ${expiry.name} expired on ${formatNotAfter(expiry)}`
     : `certificate ${expiry.name} expires in ${daysLeft(expiry, nowMs)} days`;
 
-/** Names the certificate, the date and the remedy. It does not change from day to day. */
-export const describeRenewalNeeded = (expiry: CertificateExpiry, nowMs: number): string => {
+/** With `ca.manual`, the CA keys may be with a job, where `stockade renew` cannot reach them. */
+export const manualRenewalAdvice =
+  'no node renews it (ca.manual): see docs/guides/kubernetes.md if a CronJob should, or else docs/guides/certificates.md';
+
+const remedyFor = ({ name, isBuiltIn }: CertificateExpiry, isManual: boolean): string => {
+  if (!isBuiltIn) return 'replace it with one from your PKI';
+  if (isManual) return manualRenewalAdvice;
+  const command = name.endsWith('-ca') ? 'stockade rotate-ca' : 'stockade renew';
+  return `run "${command}" on a voter that has the CA keys`;
+};
+
+/**
+ * Names the certificate, the date and the remedy. It does not change from day to day.
+ *
+ * @param isManual the setting `ca.manual`
+ */
+export const describeRenewalNeeded = (expiry: CertificateExpiry, nowMs: number, isManual: boolean): string => {
   const verb = expiry.notAfterMs <= nowMs ? 'expired' : 'expires';
-  const command = expiry.name.endsWith('-ca') ? 'stockade rotate-ca' : 'stockade renew';
-  const remedy = expiry.isBuiltIn
-    ? `run "${command}" on a voter that has the CA keys`
-    : 'replace it with one from your PKI';
-  return `certificate ${expiry.name} ${verb} on ${formatNotAfter(expiry)}: ${remedy}`;
+  return `certificate ${expiry.name} ${verb} on ${formatNotAfter(expiry)}: ${remedyFor(expiry, isManual)}`;
 };
 
 /** Lines for `/readyz`. Only an expired certificate makes the node unready. */

@@ -36,11 +36,12 @@ test('EXP-02 expiry thresholds are relative to the certificate lifetime', () => 
 
 test('EXP-02 the alarm names the certificate, the date and the command, and ends after a renewal', () => {
   const alarms = new Alarms(createLogger('fatal', 'json', { node: 'n1', part: 'node' }), () => 0);
-  const alarmAt = (days: number, expiry: CertificateExpiry) => {
+  const alarmAt = (days: number, expiry: CertificateExpiry, isManual = false) => {
     updateExpiryAlarms(
       [{ certificates: [expiry], tokens: [], issuers: [] }],
       alarms,
       issuedMs + days * dayMs,
+      isManual,
     );
     return alarms.active.map(({ message }) => message).join();
   };
@@ -50,6 +51,7 @@ test('EXP-02 the alarm names the certificate, the date and the command, and ends
     /^certificate peer expires on 2026-12-27.*"stockade renew"/,
   );
   assert.match(alarmAt(290, { ...expiryAfter(360), isBuiltIn: false }), /your PKI/);
+  assert.match(alarmAt(290, expiryAfter(360), true), /Z: no node renews it.*CronJob/);
   assert.equal(alarmAt(1700, expiryAfter(1800, 'peer-ca')), '');
   assert.match(
     alarmAt(1720, expiryAfter(1800, 'peer-ca')),

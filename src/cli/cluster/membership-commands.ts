@@ -23,14 +23,16 @@ const transfer = targetCommand('transfer')
   });
 
 const remove = targetCommand('remove')
-  .description('remove a member permanently; run it on another member')
-  .argument('<NAME>', 'the member', parseNodeName)
+  .description('remove members permanently; run it on another member')
+  .argument('<NAME...>', 'the members, which are removed one at a time')
   .addHelpText('after', '\nExample: stockade remove n3')
-  .action(async (name, target) => {
-    await withTargetNode(target, (node) => node.remove(name));
-    process.stdout.write(
-      `${name} is removed: its votes do not count and its key is refused permanently\n`,
-    );
+  .action(async (names, target) => {
+    for (const name of new Set(names.map(parseNodeName))) {
+      await withTargetNode(target, (node) => node.remove(name));
+      process.stdout.write(
+        `${name} is removed: its votes do not count and its key is refused permanently\n`,
+      );
+    }
   });
 
 export const membershipCommands = [promote, transfer, remove];

@@ -117,7 +117,7 @@ const checkExistingCluster = (
   if (member === undefined) return undefined;
   return refuse(
     `${member.name} at ${member.address} already belongs to a cluster without this node: ${member.introduction.nonMemberReason}`,
-    `If that cluster is obsolete, stop ${member.name} and empty its data directory. To join it, run this on a voter and start this node again: stockade admit --node '${formatMemberArgument(self)}'`,
+    `If this node replaces a member, remove that one first, and give this one a new key (docs/guides/own-pki.md). To join, run this on a voter and start this node again: stockade admit --node '${formatMemberArgument(self)}'`,
   );
 };
 

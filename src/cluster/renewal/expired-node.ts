@@ -17,6 +17,7 @@ import type { FileSystem } from '#io/file-system.ts';
 import { noBytes } from '#protocol/protobuf.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { keyPinOf, notAfterMsOf, parseCertificateBlocks } from '#tls/certificate.ts';
+import { manualRenewalAdvice } from '#tls/certificate-expiry.ts';
 import { certificateIdOf } from '#tls/deny-list.ts';
 import { formerKeyPins } from '#tls/key-history.ts';
 import { verifiedCertificate } from '#tls/presented-certificates.ts';
@@ -125,8 +126,9 @@ export const waitForRenewal = async (
   const remedy = isCaExpired
     ? 'So has a CA: run "stockade rotate-ca --expired"'
     : 'Unless renewal is automatic, run "stockade renew"';
+  const advice = config.ca.manual ? `Note that ${manualRenewalAdvice}` : `${remedy} on a voter that has the CA keys (docs/guides/certificates.md)`;
   log.error(
-    `waiting for a new certificate: ${expired} has expired, if this machine's clock is right. ${remedy} on a voter that has the CA keys (docs/guides/certificates.md).`,
+    `waiting for a new certificate: ${expired} has expired, if this machine's clock is right. ${advice}.`,
   );
   while (findExpired() !== undefined) await setTimeout(pollMs);
 };

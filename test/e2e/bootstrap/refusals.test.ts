@@ -67,7 +67,7 @@ test('a node with data from an earlier cluster prevents bootstrap', async (conte
   const empty = all.filter((at) => at !== 2);
   assert.match(
     await waitForRefusal(empty.map((at) => nodes.run(at, size, nodes.join(all)))),
-    /n3 at \S+ already belongs to a cluster without this node: n[1245] is not in the cluster record\n.*stop n3 and empty its data directory/,
+    /n3 at \S+ already belongs to a cluster without this node: n[1245] is not in the cluster record\n.*To join, run this on a voter/,
   );
   assertNoCluster(nodes, empty);
 });

@@ -63,13 +63,13 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: A certificate of {{ $labels.instance }} expires in less than two weeks
-          action: "`stockade renew`; a running node reloads the new file automatically."
+          action: "`stockade renew`, or the Helm chart's CronJob; a running node reloads the new file automatically."
       - alert: StockadeCertificateExpiresSoon
         expr: stockade_certificate_left_seconds < 2 * 24 * 3600
         labels: { severity: page }
         annotations:
           summary: A certificate of {{ $labels.instance }} expires in less than two days
-          action: "Run `stockade renew` now. A node with an expired certificate cannot connect."
+          action: "Run `stockade renew`, or the Helm chart's CronJob, now. A node with an expired certificate cannot connect."
       - alert: StockadeApplyLags
         expr: stockade_raft_lag_entries > 5000
         for: 1m

@@ -16,7 +16,7 @@ const createFileReader =
 
 /** Loads the peer port's TLS material. @throws CodedError naming the invalid file */
 export const openPeerMaterial = (
-  peer: NodeConfig['peer'],
+  peer: Pick<NodeConfig['peer'], 'certificate' | 'key' | 'ca'>,
   identity: DirectoryIdentity,
   effects: NodeEffects,
 ): ReloadableMaterial<PeerMaterial> =>

@@ -37,7 +37,12 @@ export const openCertificates = (options: CertificatesOptions) => {
     },
   });
   const updateAlarms = async (): Promise<void> =>
-    updateExpiryAlarms(await apiServers.expiries(), alarms, effects.clock.wallMs(), config.ca.manual);
+    updateExpiryAlarms(
+      await apiServers.expiries(),
+      alarms,
+      effects.clock.wallMs(),
+      config.ca.manual,
+    );
   const reload = async (): Promise<void> => {
     log.info({ peer: watch.reload().kind }, 'peer certificate');
     for (const report of await apiServers.reload()) log.info({ report }, 'reloaded');

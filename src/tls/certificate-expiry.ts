@@ -66,7 +66,11 @@ const remedyFor = ({ name, isBuiltIn }: CertificateExpiry, isManual: boolean): s
  *
  * @param isManual the setting `ca.manual`
  */
-export const describeRenewalNeeded = (expiry: CertificateExpiry, nowMs: number, isManual: boolean): string => {
+export const describeRenewalNeeded = (
+  expiry: CertificateExpiry,
+  nowMs: number,
+  isManual: boolean,
+): string => {
   const verb = expiry.notAfterMs <= nowMs ? 'expired' : 'expires';
   return `certificate ${expiry.name} ${verb} on ${formatNotAfter(expiry)}: ${remedyFor(expiry, isManual)}`;
 };

@@ -54,7 +54,7 @@ test('the API servers divide the memory for requests', (t) => {
   assert.equal(accountBytesOf(configIn(t, 1024 * mib), 16), 32 * mib);
 });
 
-test('the sizing table is true, and the Kubernetes manifest and the systemd unit agree with it', (t) => {
+test('the sizing table is true, and the Helm chart and the systemd unit agree with it', (t) => {
   const bytesOf = (text = ''): number =>
     Number.parseInt(text, 10) * (/G/.test(text) ? 2 ** 30 : mib);
   const rows = [...textOf('docs/guides/deployment.md').matchAll(/^\| (\d+ [MG]iB \|.*) \|$/gm)].map(
@@ -69,7 +69,7 @@ test('the sizing table is true, and the Kubernetes manifest and the systemd unit
     assert.equal(accountBytesOf(config, 2), bytesOf(account));
   }
   const budgetFor = (use: string) => bytesOf(rows.find((row) => row[4]?.includes(use))?.[0]);
-  const manifest = textOf('config/kubernetes/nodes/nodes.yaml');
+  const manifest = textOf('config/helm/stockade/values.yaml');
   const limits = [
     /limits: \{ memory: (\w+)/.exec(manifest),
     /requests: .*memory: (\w+)/.exec(manifest),
@@ -77,6 +77,6 @@ test('the sizing table is true, and the Kubernetes manifest and the systemd unit
   ];
   assert.deepEqual(
     limits.map((match) => bytesOf(match?.[1] ?? assert.fail())),
-    ['limit in the Kubernetes', 'request in the Kubernetes', 'systemd'].map(budgetFor),
+    ['limit in the Helm chart', 'request in the Helm chart', 'systemd'].map(budgetFor),
   );
 });

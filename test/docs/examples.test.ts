@@ -1,10 +1,8 @@
 // The examples in config/ are valid, complete, and safe to copy unchanged.
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { loadAll } from 'js-yaml';
 import { parseConfig } from '#config/config.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 
@@ -101,106 +99,10 @@ test('config/stockade.service keeps the restrictions that the threat model count
   assert.ok([...lines].some((line) => /^MemoryMax=\d+[MG]$/.test(line)));
 });
 
-/** The documents in a YAML file. */
-const readDocuments = (name: string): readonly unknown[] => loadAll(example(name));
-
-test('pods in config/kubernetes are not root, hold no capability, no token and no secret', () => {
-  const [set] = readDocuments('kubernetes/nodes/nodes.yaml') as readonly StatefulSet[];
-  const { spec } = set?.spec.template ?? {};
-  assert.ok(spec !== undefined);
-  assert.equal(spec.automountServiceAccountToken, false);
-  assert.equal(spec.securityContext['runAsNonRoot'], true);
-  assert.deepEqual(spec.securityContext['seccompProfile'], { type: 'RuntimeDefault' });
-  const [container] = spec.containers;
-  assert.deepEqual(container?.securityContext, {
-    allowPrivilegeEscalation: false,
-    readOnlyRootFilesystem: true,
-    capabilities: { drop: ['ALL'] },
+test('the Helm chart has the version of the package', () => {
+  const { version } = JSON.parse(example('../package.json')) as { version: string };
+  assert.partialDeepStrictEqual(parseYaml(example('helm/stockade/Chart.yaml')), {
+    version,
+    appVersion: version,
   });
-  // The password and the keys of a pod are made in the pod.
-  assert.doesNotMatch(example('kubernetes/nodes/nodes.yaml'), /password|\.key\b/i);
 });
-
-test('a pod of config/kubernetes/three mounts no peer key but its own', () => {
-  const [patches] = readDocuments('kubernetes/three/secrets.yaml') as (readonly Patch[])[];
-  const added = (list: string) =>
-    (patches ?? []).filter(({ path }) => path.endsWith(`/${list}/-`)).map(({ value }) => value);
-  for (const pod of ['stockade-0', 'stockade-1', 'stockade-2']) {
-    const mountedSecrets = added('volumeMounts').flatMap(({ name, subPathExpr }) => {
-      const sources = added('volumes').find((volume) => volume.name === name)?.projected?.sources;
-      const file = subPathExpr?.replace('$(POD_NAME)', pod);
-      return (sources ?? [])
-        .filter(
-          ({ secret }) => file === undefined || secret.items?.some(({ path }) => path === file),
-        )
-        .map(({ secret }) => secret.name);
-    });
-    const peerSecrets = mountedSecrets.filter((name) => name.endsWith('-peer'));
-    assert.deepEqual(new Set(peerSecrets), new Set([`${pod}-peer`]));
-  }
-});
-
-test('the ports of the manifests and of the container are those of a node', () => {
-  const services = example('kubernetes/base/services.yaml');
-  for (const port of [4001, 4002, 4003]) {
-    assert.ok(services.includes(`port: ${port}`), `${port}`);
-    assert.ok(example('kubernetes/nodes/nodes.yaml').includes(`containerPort: ${port}`));
-    assert.match(example('container/Containerfile'), new RegExp(`^EXPOSE .*\\b${port}\\b`, 'm'));
-  }
-});
-
-test('the peer and the join port are open to the pods of the cluster only', () => {
-  const policies = readDocuments('kubernetes/base/protection.yaml') as readonly NetworkPolicy[];
-  const policy = policies.find(({ kind }) => kind === 'NetworkPolicy');
-  for (const { from, ports } of policy?.spec.ingress ?? []) {
-    const names = ports.map(({ port }) => port);
-    if (names.includes('peer') || names.includes('join')) {
-      assert.deepEqual(from, [
-        { podSelector: { matchLabels: { 'app.kubernetes.io/name': 'stockade' } } },
-      ]);
-    }
-  }
-  assert.equal(policy?.spec.ingress.length, 2);
-});
-
-test("the pod's start script is valid shell and passes no token as an argument", () => {
-  const path = join(import.meta.dirname, '..', '..', 'config/kubernetes/nodes/start.sh');
-  assert.equal(spawnSync('/bin/sh', ['-n', path]).status, 0);
-  assert.match(readFileSync(path, 'utf8'), /^exec stockade join - .*< "\/join\/\$POD_NAME"$/m);
-});
-
-interface StatefulSet {
-  readonly spec: {
-    readonly template: {
-      readonly spec: {
-        readonly automountServiceAccountToken: boolean;
-        readonly securityContext: Readonly<Record<string, unknown>>;
-        readonly containers: readonly { readonly securityContext: unknown }[];
-      };
-    };
-  };
-}
-
-/** Adds a volume or a mount. */
-interface Patch {
-  readonly path: string;
-  readonly value: {
-    readonly name: string;
-    readonly subPathExpr?: string;
-    readonly projected?: {
-      readonly sources: readonly {
-        readonly secret: { readonly name: string; readonly items?: readonly { path: string }[] };
-      }[];
-    };
-  };
-}
-
-interface NetworkPolicy {
-  readonly kind: string;
-  readonly spec: {
-    readonly ingress: readonly {
-      readonly from?: unknown;
-      readonly ports: readonly { readonly port: string }[];
-    }[];
-  };
-}

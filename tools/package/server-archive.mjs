@@ -25,7 +25,11 @@ import { templateUnitOf } from './template-unit.mjs';
 /** File names use the architecture names of Debian and of container images. */
 const architectureNames = { x64: 'amd64', arm64: 'arm64' };
 
-const commands = { stockade: 'src/cli/main.js', 'stockade-certs': 'certs-tool/main.js' };
+const commands = {
+  stockade: 'src/cli/main.js',
+  'stockade-certs': 'certs-tool/main.js',
+  'stockade-kubernetes': 'src/cli/kubernetes/kubernetes-main.js',
+};
 
 /** Does what run-program.mjs does, without a second start of Node.js. */
 const commandScript = (program) => `#!/bin/sh

@@ -79,7 +79,7 @@ const checkExpiry = (expiry: CertificateExpiry, nowMs: number): CheckLine => {
     detail: describeExpiry(expiry, nowMs),
     hint: isGood
       ? ''
-      : 'Renew it with `stockade renew` where the CA keys are; a CA with `stockade rotate-ca`.',
+      : 'Renew it with `stockade renew` where the CA keys are; a CA with `stockade rotate-ca`. With the Helm chart, check its CronJob instead.',
   };
 };
 

@@ -126,7 +126,9 @@ export const waitForRenewal = async (
   const remedy = isCaExpired
     ? 'So has a CA: run "stockade rotate-ca --expired"'
     : 'Unless renewal is automatic, run "stockade renew"';
-  const advice = config.ca.manual ? `Note that ${manualRenewalAdvice}` : `${remedy} on a voter that has the CA keys (docs/guides/certificates.md)`;
+  const advice = config.ca.manual
+    ? `Note that ${manualRenewalAdvice}`
+    : `${remedy} on a voter that has the CA keys (docs/guides/certificates.md)`;
   log.error(
     `waiting for a new certificate: ${expired} has expired, if this machine's clock is right. ${advice}.`,
   );

@@ -80,6 +80,7 @@ test('the paths in the unit and the scripts of 1.2 still work', () => {
   const modules = join(installed, 'node_modules');
   const main = join(modules, 'stockadedb/src/cli/main.js');
   assert.ok(run(join(modules, '.bin/node'), main, '--version').includes(version));
+  assert.match(run(join(modules, '../bin/stockade-kubernetes'), '--help'), /sidecar/);
   assert.ok(run(join(modules, '.bin/stockade-certs'), '--version').includes(version));
 });
 

@@ -1,4 +1,4 @@
-// Runs the pods' start script like Kubernetes: not as root, with its variables, Secret layout and
+// Runs nodes as Kubernetes would: not as root, with its variables, Secret layout and
 // file modes. All certificates of the cluster come from openssl.
 import assert from 'node:assert/strict';
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
@@ -8,7 +8,6 @@ import {
   chownSync,
   mkdirSync,
   mkdtempSync,
-  readFileSync,
   renameSync,
   symlinkSync,
   writeFileSync,
@@ -48,11 +47,6 @@ const setMode = (path: string, mode: number): void => {
 setMode(root, 0o2775);
 mkdirSync(secrets);
 setMode(secrets, 0o755);
-writeFileSync(
-  join(root, 'stockade'),
-  `#!/bin/sh\nexec '${process.execPath}' '${stockadeProgram}' "$@"\n`,
-);
-setMode(join(root, 'stockade'), 0o755);
 
 // A CA for outgoing connections, which must not be trusted for incoming ones.
 const outgoingPki = opensslPki(mkdtempSync(join(root, 'outgoing-')));
@@ -104,7 +98,7 @@ const peerAddress = (pod: number): string => `127.0.0.1:${portBase + 10 * pod + 
 const volume = (pod: number): string => join(root, `pod${pod}`);
 
 const fromSecrets = {
-  CLUSTER_SIZE: '3',
+  STOCKADE_CLUSTER_BOOTSTRAP_EXPECT: '3',
   STOCKADE_CLUSTER_JOIN: pods.map(peerAddress).join(),
   STOCKADE_HTTP_CLIENT_CA: join(secrets, 'peer-ca.crt'),
   STOCKADE_HTTP_VERIFY_CLIENT: 'true',
@@ -113,16 +107,25 @@ const fromSecrets = {
   STOCKADE_RAFT_ELECTION_MS: '4000',
 };
 
-const startPod = (pod: number, variables: Record<string, string> = fromSecrets): void => {
-  const path = join(import.meta.dirname, '../../../config/kubernetes/nodes/start.sh');
-  const script = readFileSync(path, 'utf8')
-    .replace('=/data/node', `=${volume(pod)}`)
-    .replace('=/secrets', `=${secrets}`)
-    .replace('=/peer/tls', `=${secrets}/stockade-${pod}`);
+const startPod = (pod: number): void => {
+  const name = `stockade-${pod}`;
+  const pair = (base: string) => ({
+    certificate: `secrets/${base}.crt`,
+    key: `secrets/${base}.key`,
+  });
+  const config = {
+    node: { name, data: join(volume(pod), 'data') },
+    http: pair('https'),
+    peer: { ...pair(name), ca: 'secrets/peer-ca.crt' },
+    auth: { file: 'secrets/auth.json', source: 'file' },
+  };
+  const path = join(root, `${name}.yaml`);
+  writeFileSync(path, JSON.stringify(config));
+  setMode(path, 0o440);
+  mkdirSync(volume(pod), { recursive: true });
+  setMode(volume(pod), 0o2770);
   const env = {
-    PATH: `${root}:/usr/bin:/bin`,
-    POD_NAME: `stockade-${pod}`,
-    POD_NAMESPACE: 'shop',
+    PATH: '/usr/bin:/bin',
     NODE_OPTIONS: '--max-old-space-size=512',
     NODE_EXTRA_CA_CERTS: join(root, 'outgoing.crt'),
     STOCKADE_PORT: 'tcp://10.96.0.7:4001',
@@ -131,9 +134,13 @@ const startPod = (pod: number, variables: Record<string, string> = fromSecrets):
     STOCKADE_HTTP_LISTEN: `127.0.0.1:${portBase + 10 * pod}`,
     STOCKADE_PEER_LISTEN: peerAddress(pod),
     STOCKADE_PEER_ADVERTISE: peerAddress(pod),
-    ...variables,
+    ...fromSecrets,
   };
-  const child = spawn('/bin/sh', ['-c', script], { ...user, env, cwd: root });
+  const child = spawn(process.execPath, [stockadeProgram, 'run', '--config', path], {
+    ...user,
+    env,
+    cwd: root,
+  });
   for (const stream of [child.stdout, child.stderr]) {
     stream.on('data', (chunk: Buffer) => {
       logs += chunk.toString();
@@ -268,13 +275,4 @@ test('a follower replaces a pod that lost its volume, without a CA key or an ele
     return text.includes('[[2]]');
   });
   assert.deepEqual(await leadership(pod), before);
-});
-
-test("without Secrets, pod 0 issues itself a certificate for the Service's names", async () => {
-  startPod(3, { POD_NAME: 'stockade-0' });
-  await waitForReadyStatus(3, 200, new Agent({ rejectUnauthorized: false }));
-  const ca = readFileSync(join(volume(3), 'certs/client-ca.crt'));
-  for (const servername of ['stockade.shop.svc', 'stockade.shop.svc.cluster.local']) {
-    assert.equal((await request(3, '/readyz', {}, new Agent({ ca, servername }))).status, 200);
-  }
 });

@@ -1,0 +1,138 @@
+// What the chart's jobs do with Secrets. `npm run test:kubernetes` runs them against the real API.
+import assert from 'node:assert/strict';
+import { hash, X509Certificate } from 'node:crypto';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { issueCertificates } from '#cli/kubernetes/job/certificates.ts';
+import { refuseDroppedMembers } from '#cli/kubernetes/job/dropped-members.ts';
+import type { Secrets, SecretTexts } from '#cli/kubernetes/job/kubernetes-api.ts';
+import { renewTokens, type UserTokens } from '#cli/kubernetes/job/tokens.ts';
+import { updateUsers } from '#cli/kubernetes/job/users.ts';
+import type { Release } from '#cli/kubernetes/release.ts';
+import { parseUsers } from '#cli/users/auth-file-edit.ts';
+import { temporaryDirectory } from '#test/certs-tool/fixture.ts';
+import { dayMs } from '#tls/certificate-expiry.ts';
+
+const release: Release = {
+  name: 'db',
+  namespace: 'shop',
+  clusterDomain: 'cluster.local',
+  voters: 1,
+  readReplicas: 0,
+  certificates: { supplied: false, lifetime: '90d', hosts: [] },
+  users: { app: { perms: ['query'] } },
+  tokenLifetime: '366d',
+  settings: {},
+  backups: {},
+};
+
+class MemorySecrets extends Map<string, SecretTexts> implements Secrets {
+  async read(name: string) {
+    return this.get(name);
+  }
+
+  async write(name: string, texts: SecretTexts) {
+    this.set(name, { ...this.get(name), ...texts });
+  }
+
+  text(name: string, key: string): string {
+    return this.get(name)?.[key] ?? assert.fail(`${name} lacks ${key}`);
+  }
+}
+
+const issue = (t: TestContext, secrets: Secrets, change: Partial<Release> = {}) =>
+  issueCertificates({ ...release, ...change }, secrets, join(temporaryDirectory(t), 'authority'));
+
+test('certificates are renewed when due, also after they have expired, and the CAs stay', async (t) => {
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() });
+  const secrets = new MemorySecrets();
+  await issue(t, secrets);
+  const first = new MemorySecrets(secrets);
+  t.mock.timers.tick(29 * dayMs);
+  await issue(t, secrets);
+  assert.deepEqual(secrets, first);
+  for (const days of [2, 200]) {
+    t.mock.timers.tick(days * dayMs);
+    await issue(t, secrets);
+    for (const name of ['db-https', 'db-0-peer']) {
+      const certificate = new X509Certificate(secrets.text(name, 'tls.crt'));
+      assert.ok(certificate.validToDate.getTime() > Date.now() + 89 * dayMs);
+      assert.ok(certificate.verify(new X509Certificate(first.text(name, 'ca.crt')).publicKey));
+    }
+  }
+  assert.equal(secrets.text('db-0-peer', 'tls.key'), first.text('db-0-peer', 'tls.key'));
+  secrets.delete('db-authority');
+  await assert.rejects(issue(t, secrets), { code: 'safety_check' });
+});
+
+test('the HTTPS certificate names the Service, localhost and pods that were added', async (t) => {
+  const secrets = new MemorySecrets();
+  await issue(t, secrets, { namespace: '2027' });
+  await issue(t, secrets, { readReplicas: 1 });
+  const certificate = new X509Certificate(secrets.text('db-https', 'tls.crt'));
+  for (const host of [
+    'db',
+    'db.shop',
+    'db.shop.svc',
+    'localhost',
+    'db-replica-0.db-peers.shop.svc.cluster.local',
+  ]) {
+    assert.equal(certificate.checkHost(host), host);
+  }
+});
+
+test('a token is handed out only after the nodes have it, and outlives its replacement', () => {
+  const runAt = (days: number, old: UserTokens) => renewTokens(old, 300 * dayMs, days * dayMs);
+  const accepts = ({ entries }: UserTokens, { texts }: UserTokens) =>
+    entries.some(({ sha256 }) => sha256 === hash('sha256', texts['token'] ?? ''));
+  const first = runAt(0, { entries: [], texts: {} });
+  assert.deepEqual(runAt(99, first), first);
+  const announced = runAt(101, first);
+  assert.equal(runAt(101.001, announced).texts['token'], first.texts['token']);
+  const second = runAt(102, announced);
+  assert.notEqual(second.texts['token'], first.texts['token']);
+  assert.ok(accepts(announced, second) && accepts(runAt(299, second), first));
+  assert.ok(!accepts(runAt(301, second), first));
+
+  const revoked = runAt(103, { ...second, texts: {} });
+  assert.ok(accepts(revoked, revoked) && !accepts(revoked, first) && !accepts(revoked, second));
+  const late = runAt(900, second);
+  assert.ok(accepts(late, late));
+});
+
+test("a job changes only the chart's users, and never replaces a password", async () => {
+  const secrets = new MemorySecrets();
+  const run = (users = release.users) =>
+    updateUsers({ ...release, users }, secrets, 'CA', Date.now());
+  const stored = () => parseUsers(secrets.text('db-auth', 'auth.json'));
+  await run();
+  assert.partialDeepStrictEqual(secrets.get('db-app'), {
+    url: 'https://db.shop.svc:4001',
+    'ca.crt': 'CA',
+  });
+  const first = new MemorySecrets(secrets);
+  await run();
+  assert.deepEqual(secrets, first);
+
+  const own = ['admin', 'ada'].map((username) => ({ username, password: null, perms: ['all'] }));
+  await secrets.write('db-auth', { 'auth.json': JSON.stringify([...own, stored()[1]]) });
+  await run({});
+  assert.deepEqual(stored(), own);
+  await assert.rejects(run({ ada: { perms: [] } }), { code: 'safety_check' });
+  await assert.rejects(run({ app: { perms: ['read'] } }), { code: 'auth_file_invalid' });
+  secrets.delete('db-admin');
+  await run({});
+  assert.deepEqual(stored(), own);
+  await secrets.write('db-admin', { password: 'chosen by the operator' });
+  await run({});
+  assert.match(stored()[0]?.password ?? '', /^\$2/);
+});
+
+test('a release must keep the pod of each member or, if the cluster is down, of each volume', async () => {
+  const check = (members: string[] | undefined, volumes: string[]) =>
+    refuseDroppedMembers(release, members, async (pod) => volumes.includes(pod));
+  await check(['db-0'], ['db-0', 'db-1']);
+  await check(undefined, ['db-0']);
+  await assert.rejects(check(['db-0', 'db-8', 'db-replica-0'], []), /pods: db-8, db-replica-0$/);
+  await assert.rejects(check(undefined, ['db-0', 'db-1']), /pods: db-1$/);
+});

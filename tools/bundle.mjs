@@ -18,14 +18,20 @@ import { dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { root } from './find-node.mjs';
 
-/** `main.ts`, `writer-main.ts`, `log-thread.ts`; not `start-thread.ts`. */
+/** @typedef {{ path: string, contents: Uint8Array }} OutputFile */
+
+/**
+ * `main.ts`, `writer-main.ts`, `log-thread.ts`; not `start-thread.ts`.
+ *
+ * @param {string} path
+ */
 const isProgram = (path) => /(^|\/)(?!start-)([a-z-]+-)?(main|thread)\.ts$/.test(path);
 
 const directories = ['src', 'certs-tool'];
 
 /** Paths from the project's root. */
 const sources = directories.flatMap((directory) =>
-  readdirSync(join(root, directory), { recursive: true }).map((name) => join(directory, name)),
+  readdirSync(join(root, directory), { recursive: true, encoding: 'utf8' }).map((name) => join(directory, name)),
 );
 const programs = sources.filter(isProgram);
 
@@ -38,6 +44,8 @@ const external = Object.keys(dependencies).filter((name) => !bundled.includes(na
 /**
  * Rewrites paths that are relative to a source file (child programs, console files) to be relative
  * to the root of the build, with `.js` as the extension of programs.
+ *
+ * @type {import('esbuild').Plugin}
  */
 const rewritePaths = {
   name: 'rewrite-paths',
@@ -53,7 +61,11 @@ const rewritePaths = {
   },
 };
 
-/** The list of licenses is computed from package-lock.json, which is not shipped. */
+/**
+ * The list of licenses is computed from package-lock.json, which is not shipped.
+ *
+ * @type {import('esbuild').Plugin}
+ */
 const inlineLicenses = {
   name: 'inline-licenses',
   setup: ({ onLoad }) => {
@@ -64,9 +76,14 @@ const inlineLicenses = {
   },
 };
 
+/** @param {OutputFile} file */
 const isUpToDate = ({ path, contents }) => existsSync(path) && readFileSync(path).equals(contents);
 
-/** Leaves an identical file untouched, because another process may be reading it. */
+/**
+ * Leaves an identical file untouched, because another process may be reading it.
+ *
+ * @param {OutputFile} file
+ */
 const write = ({ path, contents }) => {
   if (isUpToDate({ path, contents })) return;
   mkdirSync(dirname(path), { recursive: true });
@@ -75,12 +92,16 @@ const write = ({ path, contents }) => {
   renameSync(temporary, path);
 };
 
-/** @param toRoot the path from the program's directory to the root of the build */
+/** @param {string} toRoot the path from the program's directory to the root of the build */
 const bannerFor = (toRoot) => `'use strict';
 const buildUrl = new URL('${toRoot}/', require('node:url').pathToFileURL(__filename));
 `;
 
-/** One run for all programs, so that each module is parsed only once. */
+/**
+ * One run for all programs, so that each module is parsed only once.
+ *
+ * @param {string} target
+ */
 const bundleScripts = async (target) => {
   const { build } = await import('esbuild');
   const { outputFiles } = await build({
@@ -103,7 +124,11 @@ const bundleScripts = async (target) => {
   }
 };
 
-/** One script and one style sheet for browsers, which include their packages and fonts. */
+/**
+ * One script and one style sheet for browsers, which include their packages and fonts.
+ *
+ * @param {string} target
+ */
 const bundleConsole = async (target) => {
   const directory = join('src', 'console');
   const names = ['index.html', 'icon.svg', 'console.tsx', 'console.css'];
@@ -122,7 +147,11 @@ const bundleConsole = async (target) => {
   for (const file of outputFiles) write(file);
 };
 
-/** All of TypeBox as one module, for tools/test-runner/preload.mjs. */
+/**
+ * All of TypeBox as one module, for tools/test-runner/preload.mjs.
+ *
+ * @param {string} target
+ */
 const bundleTypebox = async (target) => {
   const { build } = await import('esbuild');
   const { outputFiles } = await build({
@@ -135,7 +164,11 @@ const bundleTypebox = async (target) => {
   for (const file of outputFiles) write(file);
 };
 
-/** Writes all programs and their assets below `target`. */
+/**
+ * Writes all programs and their assets below `target`.
+ *
+ * @param {string} target
+ */
 export const bundlePrograms = async (target) => {
   await Promise.all([bundleConsole(target), bundleScripts(target)]);
   // Force CommonJS regardless of the enclosing package, to avoid the cost of the ESM loader.
@@ -159,11 +192,12 @@ const sourcesStamp = () => {
 const stamp = sourcesStamp();
 const builds = join(root, 'build', 'programs');
 
+/** @param {number} pid */
 const isRunning = (pid) => {
   try {
     return process.kill(pid, 0);
   } catch (error) {
-    return error.code === 'EPERM';
+    return /** @type {NodeJS.ErrnoException} */ (error).code === 'EPERM';
   }
 };
 
@@ -184,6 +218,8 @@ const removeUnusedBuilds = () => {
  * Keeps the directory for a build of the current sources until the process `pid` exits. A build is
  * never changed: a node starts processes all its life, and they must all run the same code.
  * Launchers call this on Node.js 20.
+ *
+ * @param {number} pid
  */
 export const claimBuild = (pid) => {
   const directory = join(builds, stamp);

@@ -7,6 +7,7 @@ import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { root } from './find-node.mjs';
 
+/** @param {string} name */
 const bin = (name) => join(root, 'node_modules', '.bin', name);
 
 const steps = [

@@ -5,6 +5,10 @@ import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
+/**
+ * @param {string} program
+ * @param {string[]} parameters
+ */
 const run = (program, parameters) =>
   execFileSync(program, parameters, { stdio: ['ignore', 'pipe', 'inherit'], encoding: 'utf8' });
 
@@ -13,6 +17,7 @@ const run = (program, parameters) =>
  * or not at all, so several processes may do this at once.
  *
  * @param {{ name: string, version: string, integrity: string }} locked as in package-lock.json
+ * @param {string} target
  * @param {string[]} files the paths to unpack, or none for all
  * @throws if npm or tar fails, or the download does not have the locked checksum
  */

@@ -27,8 +27,9 @@ const nodeOfCheckout = () => {
  * to the application's node_modules/.bin/node, and would then run all of its npm scripts.
  */
 const nodeOfPackage = async () => {
+  /** @type {{ runtimes: { name: string, version: string, integrity: string }[] }} */
   const { runtimes } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-  const locked = runtimes.find(({ name }) => name === runtimePackage);
+  const locked = runtimes.find(({ name }) => name === runtimePackage) ?? fail(`package.json does not list ${runtimePackage}. Install Stockade again.`);
   const directory = join(root, 'runtime', `${locked.name}-${locked.version}`);
   const pinned = join(directory, 'bin', 'node');
   if (existsSync(pinned)) return pinned;
@@ -38,8 +39,9 @@ const nodeOfPackage = async () => {
   try {
     fetchPackage(locked, directory, ['bin/node', 'LICENSE']);
   } catch (error) {
+    const { message } = /** @type {Error} */ (error);
     fail(
-      `Node.js ${locked.version} could not be installed: ${error.message}\n` +
+      `Node.js ${locked.version} could not be installed: ${message}\n` +
         `Run \`stockade --version\` once with access to npm's registry, as a user who can write to ${root}.`,
     );
   }

@@ -11,7 +11,11 @@ import { root } from './find-node.mjs';
 const source = join(root, 'src', 'protocol');
 const output = resolve(process.argv[2] ?? join(source, 'generated'));
 
-/** The scalars that src/protocol/protobuf.ts can check, and their types there. */
+/**
+ * The scalars that src/protocol/protobuf.ts can check, and their types there.
+ *
+ * @type {Record<string, string>}
+ */
 const scalarTypes = {
   bool: 'boolean',
   uint32: 'number',
@@ -22,6 +26,7 @@ const scalarTypes = {
   bytes: 'Uint8Array',
 };
 
+/** @param {protobuf.Field} field */
 const typeOf = ({ type, resolvedType }) => {
   if (resolvedType instanceof protobuf.Type) return resolvedType.name;
   if (resolvedType instanceof protobuf.Enum) return 'number';
@@ -29,7 +34,11 @@ const typeOf = ({ type, resolvedType }) => {
   throw new Error(`src/protocol/protobuf.ts does not support fields of type ${type}`);
 };
 
-/** As `toObject` returns the field, with defaults. */
+/**
+ * As `toObject` returns the field, with defaults.
+ *
+ * @param {protobuf.Field} field
+ */
 const declareField = (field) => {
   const { name, repeated, partOf, resolvedType } = field;
   if (repeated) return `${name}: ${typeOf(field)}[]`;
@@ -37,17 +46,30 @@ const declareField = (field) => {
   return `${name}: ${typeOf(field)}${resolvedType instanceof protobuf.Type ? ' | null' : ''}`;
 };
 
-const messagesIn = (object) =>
-  object instanceof protobuf.Type ? [object] : (object.nestedArray ?? []).flatMap(messagesIn);
+/**
+ * @param {protobuf.ReflectionObject} object
+ * @returns {protobuf.Type[]}
+ */
+const messagesIn = (object) => {
+ if (object instanceof protobuf.Type) return [object];
+ return object instanceof protobuf.Namespace ? object.nestedArray.flatMap(messagesIn) : [];
+};
 
-/** `Statements.Kind` becomes `Statements_Kind`, and its `KIND_NULL` becomes `NULL`. */
+/**
+ * `Statements.Kind` becomes `Statements_Kind`, and its `KIND_NULL` becomes `NULL`.
+ *
+ * @param {protobuf.Type} message
+ */
 const enumsIn = (message) =>
-  message.nestedArray.map(({ name, values }) => {
+  message.nestedArray.map((nested) => {
+ if (!(nested instanceof protobuf.Enum)) throw new Error(`${nested.name} must not be nested`);
+ const { name, values } = nested;
     const prefix = `${name.toUpperCase()}_`;
     const members = Object.entries(values).map(([key, value]) => [key.replace(prefix, ''), value]);
     return { name: `${message.name}_${name}`, json: JSON.stringify(Object.fromEntries(members)) };
   });
 
+/** @param {string} file */
 const generate = (file) => {
   const path = join(source, file);
   const loaded = protobuf.loadSync(path).resolveAll();

@@ -12,10 +12,11 @@ export const runtimePackages = {
 
 const platform = `${process.platform}-${process.arch}`;
 
-/** The entry of {@link runtimePackages} for this machine. */
-export const runtimePackage = runtimePackages[platform];
-
-/** Prints an error of a launcher, and exits. */
+/**
+ * Prints an error of a launcher, and exits.
+ *
+ * @param {string} message
+ */
 export const fail = (message) => {
   process.stderr.write(`stockade: ${message}\n`);
   return process.exit(1);
@@ -29,9 +30,12 @@ const hasGlibc = () => glibcLinkers.some(existsSync) && !existsSync('/etc/alpine
 if (process.platform === 'win32') {
   fail('Windows is not supported: use WSL 2 or a Linux container.');
 }
-if (runtimePackage === undefined) {
+
+/** The entry of {@link runtimePackages} for this machine. */
+export const runtimePackage =
+  new Map(Object.entries(runtimePackages)).get(platform) ??
   fail(`${platform} is not supported: use Linux or macOS, on x86-64 or arm64.`);
-}
+
 if (process.platform === 'linux' && !hasGlibc()) {
   fail(
     'Alpine and other systems without glibc are not supported: use Debian, such as the image node:24-slim.',

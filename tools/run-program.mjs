@@ -9,7 +9,12 @@ import { fail } from './platform.mjs';
 /** As in src/ipc/child.ts: suppress the node:sqlite warning and the SIGUSR1 debugger. */
 export const runtimeOptions = ['--disable-warning=ExperimentalWarning', '--disable-sigusr1'];
 
-/** Runs `command` as a child process, and exits with its status. */
+/**
+ * Runs `command` as a child process, and exits with its status.
+ *
+ * @param {string} command
+ * @param {string[]} parameters
+ */
 export const runAsChild = (command, parameters) => {
   const child = spawn(command, parameters, { stdio: 'inherit' });
   // A terminal sends Ctrl-C to the whole group, so the child has it already; a supervisor sends
@@ -18,7 +23,8 @@ export const runAsChild = (command, parameters) => {
   process.on('SIGINT', () => {});
   // Without a listener, Node.js would open a debugger port that any local user can reach.
   process.on('SIGUSR1', () => {});
-  for (const signal of ['SIGTERM', 'SIGHUP']) process.on(signal, () => child.kill(signal));
+  process.on('SIGTERM', () => child.kill('SIGTERM'));
+  process.on('SIGHUP', () => child.kill('SIGHUP'));
   child.on('error', (error) => fail(`could not start ${command}: ${error.message}`));
   child.on('exit', (code, signal) => {
     process.exit(code ?? 128 + (signal === null ? 0 : (constants.signals[signal] ?? 0)));
@@ -28,6 +34,9 @@ export const runAsChild = (command, parameters) => {
 /**
  * The file to run for a program. In a repository that is its bundle in a build of the current
  * sources. The sources work too, but start more slowly and need more memory.
+ *
+ * @param {string} node
+ * @param {string} file
  */
 const entryPointOf = async (node, file) => {
   const bundled = file.replace(/\.ts$/, '.js');
@@ -41,12 +50,16 @@ const entryPointOf = async (node, file) => {
   return join(root, file);
 };
 
-/** Runs `stockade` or `stockade-certs`, given the path of its main file from the project's root. */
+/**
+ * Runs `stockade` or `stockade-certs`, given the path of its main file from the project's root.
+ *
+ * @param {string} file
+ */
 export const runProgram = async (file, parameters = process.argv.slice(2)) => {
   const node = await findNode();
   // As in src/ipc/child.ts: these two keep a node small. The command of `up -- COMMAND` must get
   // the caller's environment, and `up` sets both for its nodes.
-  if (!parameters.includes('--')) process.env.MALLOC_ARENA_MAX ??= '1';
+  if (!parameters.includes('--')) process.env['MALLOC_ARENA_MAX'] ??= '1';
   const heap = parameters[0] === 'run' ? ['--max-semi-space-size=4'] : [];
   const nodeParameters = [
     ...runtimeOptions,

@@ -9,6 +9,10 @@ import { delimiter, dirname, join } from 'node:path';
 import { findNode, root } from './find-node.mjs';
 import { runAsChild, runProgram, runtimeOptions } from './run-program.mjs';
 
+/**
+ * @param {string} lockFile
+ * @returns {Record<string, { version: string, optional?: boolean }>}
+ */
 const readPackages = (lockFile) => JSON.parse(readFileSync(lockFile, 'utf8')).packages;
 
 /** Compares the lock file with the record that npm writes at the end of every installation. */
@@ -17,7 +21,7 @@ const isInstalled = () => {
   if (!existsSync(record)) return false;
   const installed = readPackages(record);
   return Object.entries(readPackages(join(root, 'package-lock.json'))).every(([path, locked]) =>
-    path in installed ? installed[path].version === locked.version : path === '' || locked.optional,
+    path in installed ? installed[path]?.version === locked.version : path === '' || locked.optional,
   );
 };
 
@@ -36,13 +40,14 @@ const install = () => {
 
 /** Waits for another terminal's `npm ci`, whose files a second one would delete. */
 const installOnce = () => {
-  const lock = openSync(join(root, 'package-lock.json'));
+  const lock = openSync(join(root, 'package-lock.json'), 'r');
   // The lock outlives flock(1): it belongs to the open file, which this process shares.
   spawnSync('flock', ['3'], { stdio: ['ignore', 2, 2, lock] });
   if (!isInstalled()) install();
   closeSync(lock);
 };
 
+/** @param {string} name */
 const binOf = (name) => {
   const path = join(root, 'node_modules', '.bin', name);
   if (existsSync(path)) return path;
@@ -55,10 +60,10 @@ const binOf = (name) => {
  * pinned `node`, those of the parent directories, and last a directory of npm's own.
  */
 const restoreCallerPath = () => {
-  const entries = process.env.PATH?.split(delimiter) ?? [];
+  const entries = process.env['PATH']?.split(delimiter) ?? [];
   if (entries[0] !== join(root, 'node_modules', '.bin')) return;
   const lastAdded = entries.findIndex((entry) => entry.endsWith('node-gyp-bin'));
-  process.env.PATH = entries.slice(lastAdded + 1).join(delimiter);
+  process.env['PATH'] = entries.slice(lastAdded + 1).join(delimiter);
 };
 
 const [first, ...rest] = process.argv.slice(2);
@@ -73,7 +78,7 @@ if (['src/cli/main.ts', 'certs-tool/main.ts'].includes(first)) {
 } else {
   const node = await findNode();
   // Development tools find `node` by its name.
-  process.env.PATH = `${dirname(node)}${delimiter}${process.env.PATH ?? ''}`;
+  process.env['PATH'] = `${dirname(node)}${delimiter}${process.env['PATH'] ?? ''}`;
   if (first === '--bin') runAsChild(binOf(rest[0] ?? ''), rest.slice(1));
   else runAsChild(node, [...runtimeOptions, join(root, first), ...rest]);
 }

@@ -17,6 +17,10 @@ import { root } from './find-node.mjs';
 import { describeRun, runFiles } from './test-runner/run-files.ts';
 import { inOrderOf, isLong, isRequired } from './test-runner/suites.ts';
 
+/**
+ * @param {string} path
+ * @returns {string[]}
+ */
 const findTestFiles = (path) =>
   statSync(path).isDirectory()
     ? readdirSync(path)
@@ -30,6 +34,7 @@ const paths = parameters.filter((parameter) => !parameter.startsWith('--'));
 const nodeOptions = parameters.filter((parameter) => /^--(?!long$|minutes=)/.test(parameter));
 const minutes = parameters.find((parameter) => parameter.startsWith('--minutes='))?.split('=')[1];
 
+/** @param {string} reason */
 const refuse = (reason) => {
   process.stderr.write(`test: ${reason}\n`);
   process.exit(2);
@@ -45,7 +50,7 @@ const files =
       );
 if (files.length === 0) refuse(`there are no tests in ${paths.join(', ')}`);
 
-const fromSources = process.env.STOCKADE_TEST_SOURCES === '1';
+const fromSources = process.env['STOCKADE_TEST_SOURCES'] === '1';
 const commit = spawnSync('git', ['rev-parse', 'HEAD'], { cwd: root, encoding: 'utf8' }).stdout;
 const run = await runFiles({
   files: inOrderOf(commit ?? '', files),

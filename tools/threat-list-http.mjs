@@ -1,4 +1,8 @@
 // The API threats in docs/THREATS.md: ID or range of IDs, attack, and control.
+
+/** @import { Threat } from './threat-list.mjs' */
+
+/** @type {(id: string, what: string, control: string) => Threat} */
 const t = (id, what, control) => ({ id, what, control });
 
 /** In the order of the page. */

@@ -1,5 +1,9 @@
 // The threats in docs/THREATS.md: ID, attack or mistake, and control. `instead` explains why a row
 // has no test. IDs are never reused.
+
+/** @typedef {{ id: string, what: string, control: string, instead?: string }} Threat */
+
+/** @type {(id: string, what: string, control: string, instead?: string) => Threat} */
 const t = (id, what, control, instead) => ({
   id,
   what,

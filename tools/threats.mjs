@@ -16,19 +16,26 @@ const idPattern = /\b[A-Z]{2,5}-\d{2}\b/g;
 const testNamePattern =
   /(['"`])((?:LST-01 )?[A-Z]{2,5}-\d{2}\b(?:(?!\1)[^\\\n]|\\.)*|[^'"`\n]*\([A-Z]{2,5}-\d{2}\))\1/g;
 
-const testFiles = readdirSync(join(root, 'test'), { recursive: true })
+const testFiles = readdirSync(join(root, 'test'), { recursive: true, encoding: 'utf8' })
   .filter((name) => !name.includes('node_modules'))
-  .map(String)
   .filter((path) => path.endsWith('.ts'))
   .sort();
 
-/** The test names in a file that refer to a threat. */
+/**
+ * The test names in a file that refer to a threat.
+ *
+ * @param {string} path
+ */
 const readTestNames = (path) => {
   const text = readFileSync(join(root, 'test', path), 'utf8');
-  return [...text.matchAll(testNamePattern)].map(([, , name]) => name.replaceAll(/\\(.)/g, '$1'));
+  return [...text.matchAll(testNamePattern)].map(([, , name = '']) => name.replaceAll(/\\(.)/g, '$1'));
 };
 
-/** `SMUG-01..03` stands for three ids. */
+/**
+ * `SMUG-01..03` stands for three ids.
+ *
+ * @param {string} text
+ */
 const expand = (text) =>
   text.replaceAll(/\b([A-Z]{2,5}-)(\d{2})\.\.(\d{2})\b/g, (_all, kind, first, last) =>
     Array.from(
@@ -37,6 +44,7 @@ const expand = (text) =>
     ).join(' '),
   );
 
+/** @type {Map<string, Set<string>>} */
 const testsByThreat = new Map();
 for (const path of testFiles) {
   for (const name of readTestNames(path)) {
@@ -48,11 +56,13 @@ for (const path of testFiles) {
   }
 }
 
+/** @param {string} path */
 const link = (path) => {
   const file = relative(join(root, 'docs'), join(root, 'test', path)).replaceAll('\\', '/');
   return `[${path.replace(/^.*\//, '').replace(/\.ts$/, '')}](${file})`;
 };
 
+/** @param {import('./threat-list.mjs').Threat} threat */
 const row = ({ id: threat, what, control, instead }) => {
   const ids = expand(threat).split(' ');
   const untestedIds = ids.filter((id) => !testsByThreat.has(id));

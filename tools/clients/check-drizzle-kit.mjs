@@ -2,11 +2,14 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
+// @ts-expect-error run.mjs installs this package next to a copy of this file.
 import { createClient } from '@libsql/client';
 
 const [url, authToken] = process.argv.slice(2);
 const db = createClient({ url, authToken });
-const rows = async (sql) => (await db.execute(sql)).rows.map((row) => Array.from(row));
+/** @param {string} sql */
+const rows = async (sql) =>
+  (await db.execute(sql)).rows.map((/** @type {ArrayLike<unknown>} */ row) => Array.from(row));
 
 const config = {
   dialect: 'turso',
@@ -18,7 +21,7 @@ const config = {
 writeFileSync('drizzle.config.json', JSON.stringify(config));
 
 /** Each version changes the columns of a parent and of its child. */
-const versions = [
+const [firstVersion, secondVersion] = [
   { name: 'text()', state: 'text()', points: 'text()', owner: 'integer()' },
   {
     name: "text().notNull().default('new')",
@@ -28,6 +31,10 @@ const versions = [
   },
 ];
 
+/**
+ * @param {Record<'name' | 'state' | 'points' | 'owner', string>} columns
+ * @param {string[]} commands
+ */
 const drizzleKit = ({ name, state, points, owner }, ...commands) => {
   writeFileSync(
     'schema.mjs',
@@ -43,12 +50,12 @@ const drizzleKit = ({ name, state, points, owner }, ...commands) => {
 };
 
 for (const commands of [['generate', 'migrate'], ['push --force']]) {
-  drizzleKit(versions[0], ...commands);
+  drizzleKit(firstVersion, ...commands);
   await db.batch([
     "INSERT INTO project VALUES (1, 'a')",
     "INSERT INTO ticket VALUES (1, 'done', '5', 1)",
   ]);
-  drizzleKit(versions[1], ...commands);
+  drizzleKit(secondVersion, ...commands);
   await db.execute('INSERT INTO ticket(project) VALUES (1)');
   assert.deepEqual(await rows('SELECT state, points FROM ticket'), [
     ['done', 5],

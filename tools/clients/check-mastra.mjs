@@ -1,11 +1,14 @@
 // Mastra's vector store. Arguments: the server's URL and a token.
 import assert from 'node:assert/strict';
+// @ts-expect-error run.mjs installs this package next to a copy of this file.
 import { LibSQLVector } from '@mastra/libsql';
 
 const [url, authToken] = process.argv.slice(2);
 const store = new LibSQLVector({ id: 'check', url, authToken });
 const indexName = 'mastra_notes';
+/** @param {object} [options] */
 const search = async (options) => {
+  /** @type {{ id: string }[]} */
   const results = await store.query({ indexName, queryVector: [0.1, 0.9, 0], topK: 2, ...options });
   return results.map(({ id }) => id);
 };

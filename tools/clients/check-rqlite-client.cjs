@@ -1,12 +1,17 @@
 // Runs rqlite-client (npm) unmodified. The argument is a follower's URL with credentials. Also
 // checks the limitations listed in docs/reference/rqlite.md.
 const assert = require('node:assert/strict');
+// @ts-expect-error run.mjs installs this package next to a copy of this file.
 const { Client, QueryError } = require('rqlite-client');
 
-const url = process.argv[2];
+const url = process.argv[2] ?? '';
 const client = new Client(url);
-const names = async () =>
-  (await client.query('SELECT name FROM js_two ORDER BY id')).map(({ name }) => name);
+const names = async () => {
+  /** @type {{ name: string }[]} */
+  const rows = await client.query('SELECT name FROM js_two ORDER BY id');
+  return rows.map(({ name }) => name);
+};
+/** @param {string[]} values */
 const inserts = (...values) => values.map((name) => `INSERT INTO js_two(name) VALUES('${name}')`);
 
 const crud = async () => {

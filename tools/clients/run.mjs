@@ -12,6 +12,8 @@ import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { findNode, root } from '../find-node.mjs';
 
+/** @typedef {[program: string, ...parameters: string[]]} Command */
+
 const here = import.meta.dirname;
 const directory = mkdtempSync(join(tmpdir(), 'stockade-clients-'));
 const selected = process.argv.slice(3);
@@ -45,7 +47,7 @@ await new Promise((resolve, reject) => {
   let output = '';
   up.stdout.on('data', (chunk) => {
     output += chunk;
-    if (output.includes('Ctrl-C stops everything')) resolve();
+    if (output.includes('Ctrl-C stops everything')) resolve(undefined);
   });
   up.once('exit', () => reject(new Error(`stockade up exited: ${output}`)));
 });
@@ -53,16 +55,23 @@ const cluster = JSON.parse(readFileSync(join(directory, 'cluster/cluster.json'),
 const token = readFileSync(join(directory, 'cluster/application.token'), 'utf8').trim();
 const password = readFileSync(cluster.admin.passwordFile, 'utf8').trim();
 const env = { ...process.env, SSL_CERT_FILE: cluster.ca, NODE_EXTRA_CA_CERTS: cluster.ca };
+/** @type {Record<string, string>} */
 const outcomes = {};
 
+/** @param {string} command */
 const isInstalled = (command) =>
   spawnSync(command, ['version'], { stdio: 'ignore' }).error === undefined;
 
-/** A node's role and term. */
+/**
+ * A node's role and term.
+ *
+ * @param {string} url
+ */
 const fetchRaftStatus = async (url) => {
   const options = { ca: readFileSync(cluster.ca), auth: `admin:${password}`, agent: false };
   const [response] = await once(get(`${url}/status`, options), 'response');
-  return (await json(response)).store.raft;
+  const status = await json(response);
+  return /** @type {{ store: { raft: { state: string, term: number } } }} */ (status).store.raft;
 };
 
 /** A current follower, with credentials in its URL. */
@@ -75,7 +84,13 @@ const findFollower = async () => {
   throw new Error('no node is a follower');
 };
 
-/** Installs a client and runs the command that `check` builds from a follower's URL. */
+/**
+ * Installs a client and runs the command that `check` builds from a follower's URL.
+ *
+ * @param {keyof typeof versions} name
+ * @param {Command[]} installs
+ * @param {(url: URL) => Command} check
+ */
 const checkClient = async (name, installs, check) => {
   if (selected.length > 0 && !selected.includes(name)) return;
   for (const [command, ...args] of installs) {
@@ -97,7 +112,9 @@ const checkClient = async (name, installs, check) => {
 const checkPython = async () => {
   const python = join(directory, 'venv/bin/python');
   spawnSync('python3', ['-m', 'venv', 'venv'], { cwd: directory, stdio: 'inherit' });
+  /** @type {Command} */
   const pip = [python, '-m', 'pip', 'install', '-q'];
+  /** @type {(name: string) => (url: URL) => Command} */
   const script = (name) => (url) => [
     python,
     join(here, name),
@@ -134,8 +151,14 @@ const checkPython = async () => {
   );
 };
 
+/**
+ * @param {keyof typeof versions} name
+ * @param {string} importPath
+ * @param {(url: URL) => string[]} argumentsFor
+ */
 const checkGoClient = (name, importPath, argumentsFor) => {
   cpSync(join(here, name), join(directory, name), { recursive: true });
+  /** @type {Command} */
   const go = ['go', '-C', name];
   return checkClient(
     name,
@@ -159,6 +182,7 @@ const checkGo = async () => {
 
 const checkJavaScript = async () => {
   cpSync(join(here, 'check-rqlite-client.cjs'), join(directory, 'check.cjs'));
+  /** @type {Command} */
   const install = [
     'npm',
     'install',

@@ -6,12 +6,19 @@ import { bundlePrograms } from '../bundle.mjs';
 import { root } from '../find-node.mjs';
 import { manifest, withDependencies } from './locked-packages.mjs';
 
+/** @import { LockedPackage } from './locked-packages.mjs' */
+/** @typedef {{ loaded: string[], embedded: LockedPackage[] }} Dependencies */
+
 const copiedPaths = ['README.md', 'SECURITY.md', 'CHANGELOG.md', 'LICENSE', 'docs', 'config'];
 
 /** Matches `require("NAME` and `createRequire(...)("NAME`, as esbuild writes them. */
 const requiredName = /(?:\brequire|createRequire\).*\))\("((?:@[\w.-]+\/)?[\w.-]+)/g;
 
-/** The direct dependencies that the bundles in `directory` load when they run. */
+/**
+ * The direct dependencies that the bundles in `directory` load when they run.
+ *
+ * @param {string} directory
+ */
 const loadedDependencies = (directory) => {
   const required = globSync('{src,certs-tool}/**/*.js', { cwd: directory })
     .flatMap((path) => [...readFileSync(join(directory, path), 'utf8').matchAll(requiredName)])
@@ -20,6 +27,10 @@ const loadedDependencies = (directory) => {
   return declared.filter((name) => required.includes(name));
 };
 
+/**
+ * @param {LockedPackage} entry
+ * @param {string} directory
+ */
 const copyLicenses = ({ name, path }, directory) => {
   const files = readdirSync(join(root, path)).filter((file) => /^(licen[cs]e|notice)/i.test(file));
   for (const file of files) cpSync(join(root, path, file), join(directory, 'licenses', name, file));
@@ -28,10 +39,14 @@ const copyLicenses = ({ name, path }, directory) => {
 /**
  * Writes the programs, the manual and the examples. Resolves to the names of the dependencies that
  * are `loaded` from node_modules, and the lock file's entries of those `embedded` in the bundles.
+ *
+ * @param {string} directory
+ * @returns {Promise<Dependencies>}
  */
 export const buildCommonFiles = async (directory) => {
   await bundlePrograms(directory);
   // An example may have been installed in place.
+  /** @type {import('node:fs').CopySyncOptions} */
   const options = { recursive: true, filter: (path) => !path.endsWith('node_modules') };
   for (const name of copiedPaths) cpSync(join(root, name), join(directory, name), options);
   const loaded = loadedDependencies(directory);

@@ -12,6 +12,7 @@ import { buildCommonFiles } from './common-files.mjs';
 import { packNpmPackage } from './npm-package.mjs';
 import { packServerArchive } from './server-archive.mjs';
 
+/** @type {('npm' | 'x64' | 'arm64')[]} */
 const targets = ['npm', 'x64', 'arm64'];
 
 const { values: options } = parseArgs({
@@ -20,9 +21,7 @@ const { values: options } = parseArgs({
     output: { type: 'string', default: join(root, 'build') },
   },
 });
-if (!options.only.every((target) => targets.includes(target))) {
-  fail(`--only must be one of ${targets.join(', ')}.`);
-}
+const selected = options.only.map((name) => targets.find((target) => target === name) ?? fail(`--only must be one of ${targets.join(', ')}.`));
 
 const output = resolve(options.output);
 mkdirSync(output, { recursive: true });
@@ -31,7 +30,7 @@ try {
   process.stderr.write('bundling the programs ...\n');
   const common = join(staging, 'common');
   const dependencies = await buildCommonFiles(common);
-  for (const target of options.only) {
+  for (const target of selected) {
     process.stderr.write(`packing for ${target} ...\n`);
     const directory = join(staging, target, 'files');
     cpSync(common, directory, { recursive: true });

@@ -6,6 +6,8 @@ import { root } from '../find-node.mjs';
 import { runtimePackages } from '../platform.mjs';
 import { lockedPackage, manifest } from './locked-packages.mjs';
 
+/** @import { Dependencies } from './common-files.mjs' */
+
 const launcherFiles = [
   'fetch-package.mjs',
   'find-node.mjs',
@@ -15,9 +17,14 @@ const launcherFiles = [
   'stockade.mjs',
 ];
 
+/**
+ * @param {object} object
+ * @param {string[]} keys
+ */
 const pick = (object, keys) =>
   Object.fromEntries(Object.entries(object).filter(([key]) => keys.includes(key)));
 
+/** @param {string[]} loaded */
 const packageManifest = (loaded) => ({
   ...pick(manifest, ['name', 'version', 'description', 'license', 'type', 'engines', 'bin']),
   dependencies: pick(manifest.dependencies, loaded),
@@ -29,12 +36,18 @@ const packageManifest = (loaded) => ({
   ),
 });
 
+/**
+ * @param {string} directory
+ * @param {object} fields
+ */
 const writeManifest = (directory, fields) =>
   writeFileSync(join(directory, 'package.json'), `${JSON.stringify(fields, null, 2)}\n`);
 
 /**
  * Includes the binaries of better-sqlite3 without its sources. If `npm ci` finds a binding.gyp, it
  * runs node-gyp, which fails without Python and make, although there is nothing to compile.
+ *
+ * @param {string} directory
  */
 const bundleSqlite = (directory) => {
   const { path } = lockedPackage('better-sqlite3');
@@ -47,7 +60,13 @@ const bundleSqlite = (directory) => {
   writeManifest(join(directory, path), { ...fields, dependencies: {} });
 };
 
-/** Completes and packs a copy of the common files. Returns the path of the file in `output`. */
+/**
+ * Completes and packs a copy of the common files. Returns the path of the file in `output`.
+ *
+ * @param {string} directory
+ * @param {Dependencies} dependencies
+ * @param {string} output
+ */
 export const packNpmPackage = (directory, { loaded }, output) => {
   for (const name of launcherFiles) {
     cpSync(join(root, 'tools', name), join(directory, 'tools', name));

@@ -2,6 +2,9 @@
 // knows neither which packages an archive has, nor that one of them is Node.js.
 import { manifest } from './locked-packages.mjs';
 
+/** @import { LockedPackage } from './locked-packages.mjs' */
+
+/** @param {LockedPackage} entry */
 const componentOf = ({ name, version, license, integrity }) => ({
   type: 'library',
   name,
@@ -17,7 +20,12 @@ const componentOf = ({ name, version, license, integrity }) => ({
   ],
 });
 
-/** Returns JSON text, given entries of the lock file. Hashes are those of the registry's files. */
+/**
+ * Returns JSON text, given entries of the lock file. Hashes are those of the registry's files.
+ *
+ * @param {LockedPackage} runtime
+ * @param {LockedPackage[]} packages
+ */
 export const formatSbom = (runtime, packages) => {
   const byUrl = new Map(packages.map(componentOf).map((component) => [component.purl, component]));
   // Scanners find the advisories of Node.js under this name.

@@ -22,6 +22,10 @@ import { lockedPackage, manifest, withDependencies } from './locked-packages.mjs
 import { formatSbom } from './sbom.mjs';
 import { templateUnitOf } from './template-unit.mjs';
 
+/** @import { Dependencies } from './common-files.mjs' */
+/** @import { LockedPackage } from './locked-packages.mjs' */
+/** @typedef {'x64' | 'arm64'} Cpu */
+
 /** File names use the architecture names of Debian and of container images. */
 const architectureNames = { x64: 'amd64', arm64: 'arm64' };
 
@@ -31,7 +35,11 @@ const commands = {
   'stockade-kubernetes': 'src/cli/kubernetes/kubernetes-main.js',
 };
 
-/** Does what run-program.mjs does, without a second start of Node.js. */
+/**
+ * Does what run-program.mjs does, without a second start of Node.js.
+ *
+ * @param {string} program
+ */
 const commandScript = (program) => `#!/bin/sh
 # Replaces itself with the program. Links are resolved first, so that a running node keeps its
 # version when /opt/stockade is switched to another.
@@ -44,7 +52,11 @@ if [ "$1" = run ]; then heap=--max-semi-space-size=4; else heap=; fi
 exec "$root/runtime/bin/node" ${runtimeOptions.join(' ')} $heap "$root/${program}" "$@"
 `;
 
-/** The installed copy, which the tests have used. Those of other platforms are downloaded. */
+/**
+ * The installed copy, which the tests have used. Those of other platforms are downloaded.
+ *
+ * @param {LockedPackage} entry
+ */
 const sourceOf = (entry) => {
   const installed = join(root, entry.path);
   if (existsSync(installed)) return installed;
@@ -53,7 +65,11 @@ const sourceOf = (entry) => {
   return downloaded;
 };
 
-/** Patterns of `PACKAGE/FILE` for what no server reads. */
+/**
+ * Patterns of `PACKAGE/FILE` for what no server reads.
+ *
+ * @param {Cpu} cpu
+ */
 const unusedFiles = (cpu) => [
   // A nested package has its own entry in the lock file.
   /\/node_modules$/,
@@ -63,9 +79,15 @@ const unusedFiles = (cpu) => [
   /^@koromix\/[^/]+\/musl_/,
 ];
 
+/**
+ * @param {LockedPackage} entry
+ * @param {string} directory
+ * @param {Cpu} cpu
+ */
 const copyPackage = (entry, directory, cpu) => {
   const source = sourceOf(entry);
   const unused = unusedFiles(cpu);
+  /** @param {string} path */
   const isUsed = (path) => {
     const name = join(entry.name, relative(source, path));
     return !unused.some((pattern) => pattern.test(name));
@@ -73,14 +95,23 @@ const copyPackage = (entry, directory, cpu) => {
   cpSync(source, join(directory, entry.path), { recursive: true, filter: isUsed });
 };
 
-/** `allowed` is the field `os` or `cpu` of a package: absent, a name or a list. */
+/**
+ * @param {string | string[] | undefined} allowed the field `os` or `cpu` of a package
+ * @param {string} value
+ */
 const allows = (allowed, value) => [allowed ?? value].flat().includes(value);
 
+/**
+ * @param {string} directory
+ * @param {Dependencies} dependencies
+ * @param {Cpu} cpu
+ */
 const addServerFiles = (directory, { loaded, embedded }, cpu) => {
   const runtime = lockedPackage(runtimePackages[`linux-${cpu}`]);
   for (const file of ['bin/node', 'LICENSE']) {
     cpSync(join(sourceOf(runtime), file), join(directory, 'runtime', file));
   }
+  /** @param {LockedPackage} entry */
   const fitsPlatform = (entry) => allows(entry.os, 'linux') && allows(entry.cpu, cpu);
   const packages = withDependencies(loaded, fitsPlatform);
   for (const entry of packages) copyPackage(entry, directory, cpu);
@@ -102,6 +133,7 @@ const formerPaths = {
   'node_modules/stockadedb/src': 'src',
 };
 
+/** @param {string} directory */
 const linkFormerPaths = (directory) => {
   for (const [link, target] of Object.entries(formerPaths)) {
     mkdirSync(join(directory, dirname(link)), { recursive: true });
@@ -109,7 +141,12 @@ const linkFormerPaths = (directory) => {
   }
 };
 
-/** Root restores owners and modes when it unpacks, so they must not be those of the builder. */
+/**
+ * Root restores owners and modes when it unpacks, so they must not be those of the builder.
+ *
+ * @param {string} directory
+ * @param {string} file
+ */
 const writeTarFile = (directory, file) => {
   execFileSync('chmod', ['-R', 'u=rwX,go=rX', directory]);
   const owner = ['--owner=0', '--group=0', '--numeric-owner'];
@@ -120,7 +157,10 @@ const writeTarFile = (directory, file) => {
  * Completes and packs a copy of the common files. Writes the archive, its checksum and its SBOM to
  * `output`, and returns the path of the archive.
  *
- * @param cpu `x64` or `arm64`
+ * @param {string} commonFiles
+ * @param {Dependencies} dependencies
+ * @param {Cpu} cpu
+ * @param {string} output
  */
 export const packServerArchive = (commonFiles, dependencies, cpu, output) => {
   const release = `stockade-${manifest.version}`;

@@ -8,7 +8,11 @@ const header = `# Runs one node of the cluster NAME as stockade@NAME, with the u
 /** The name as a user, a group or a directory of the node, but not as a part of /opt/stockade. */
 const ownName = /(?<=[=/])(?<!\/opt\/\S*)stockade(?![\w.@-])/g;
 
-/** Returns the text of the template, given that of the plain unit. */
+/**
+ * Returns the text of the template, given that of the plain unit.
+ *
+ * @param {string} unit
+ */
 export const templateUnitOf = (unit) =>
   header +
   unit

@@ -8,10 +8,15 @@ const root = new URL('../../', import.meta.url).href;
 // set in the environment, which the nodes inherit: they would refuse to start.
 enableCompileCache(`${import.meta.dirname}/../../build/code-cache`);
 
-const programs = process.env.STOCKADE_TEST_PROGRAMS;
+const programs = process.env['STOCKADE_TEST_PROGRAMS'];
 const programPath = /new URL\('([./\w-]+(?:main|thread))\.ts', import\.meta\.url\)/g;
 
-/** The URL of an import among the project's modules, by `imports` of package.json. */
+/**
+ * The URL of an import among the project's modules, by `imports` of package.json.
+ *
+ * @param {string} specifier
+ * @param {string | undefined} parent
+ */
 const ownUrl = (specifier, parent) => {
   if (!specifier.endsWith('.ts') || !parent?.startsWith(root)) return undefined;
   if (!/^(?:src|test|certs-tool)\//.test(parent.slice(root.length))) return undefined;
@@ -36,7 +41,7 @@ if (programs !== undefined) {
       const loaded = next(url, context);
       if (!url.startsWith(`${root}src/`) || !url.endsWith('.ts')) return loaded;
       const base = JSON.stringify(url.replace(root, build));
-      const text = Buffer.from(loaded.source).toString();
+      const text = Buffer.from(/** @type {string | Uint8Array} */ (loaded.source)).toString();
       const source = text.replaceAll(programPath, (_, path) => `new URL('${path}.js', ${base})`);
       return { ...loaded, source };
     },

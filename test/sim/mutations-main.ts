@@ -1,8 +1,9 @@
-// Applies each mutation to a copy of the sources, runs the unit tests and the simulator, and writes
-// MUTATIONS.md. Exits with 1 if a mutation survives.
+// Applies each mutation to a copy of the sources, and runs the tests of its directory and then the
+// simulator until one of them fails. Exits with 1 if a mutation survives or no longer applies.
 //
-//  node test/sim/mutations-main.ts [--only TEXT] [--seeds N]
-import { spawnSync } from 'node:child_process';
+//   npm run test:mutants -- [--only REGEX] [--seeds N]
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -14,142 +15,130 @@ const { values } = parseArgs({
   options: { only: { type: 'string', default: '' }, seeds: { type: 'string', default: '400' } },
 });
 
-const root = join(import.meta.dirname, '..', '..');
-const copiedPaths = ['package.json', 'src', 'certs-tool', 'test'];
+/** A program that may notice a mutation. */
+interface Check {
+  /** The arguments of Node.js. */
+  readonly parameters: readonly string[];
+  /** Matches the whole report of a failure. The first group names the test or the seed. */
+  readonly failure: RegExp;
+}
 
-/** A longer run counts as a hang, and so as catching the mutation. */
-const runMsMax = 180_000;
+/** `broken` means that the code did not run, which says nothing about the tests. */
+interface Outcome {
+  readonly kind: 'caught' | 'survived' | 'broken';
+  readonly detail: string;
+}
 
-/** Runs a program in the copy. A failure to start it is fatal and does not count as a catch. */
-const run = (directory: string, parameters: readonly string[]) => {
-  const result = spawnSync(
-    process.execPath,
-    ['--disable-warning=ExperimentalWarning', ...parameters],
-    {
-      cwd: directory,
-      encoding: 'utf8',
-      timeout: runMsMax,
-      // The test runner's SIGTERM handler would never run during an infinite loop.
-      killSignal: 'SIGKILL',
-      env: { ...process.env, NODE_OPTIONS: '' },
-    },
-  );
-  const timedOut =
-    result.error !== undefined && 'code' in result.error
-      ? result.error.code === 'ETIMEDOUT'
-      : false;
-  if (result.status === null && !timedOut) {
-    throw new Error(`${parameters.join(' ')} was not run: ${result.error ?? result.signal}`);
-  }
-  return { isPassed: result.status === 0, timedOut, output: result.stdout };
-};
+/** Some mutations make a test wait forever. The slowest sound test takes a few seconds. */
+const testTimeoutMs = 60_000;
+const checkTimeoutMs = 900_000;
 
-/** The transport tests that cover message delivery and order. */
-const orderTests = ['calls', 'frame-link', 'hostile-peers', 'snapshots', 'links'].map(
-  (name) => `test/transport/${name}.test.ts`,
-);
-
-const isTransport = (file: string): boolean =>
-  file.startsWith('transport/') || file === 'protocol/frames.ts';
-
-/** The tests for the mutated directory. */
-const testsOf = (file: string): readonly string[] => {
-  const [directory = ''] = file.split('/');
-  // Authentication is not mutated.
-  if (isTransport(file)) return orderTests;
-  const golden = directory === 'raft' ? ['test/conformance/raft/*.test.ts'] : [];
-  return [`test/${directory}/*.test.ts`, ...golden];
-};
-
-/** Whether the simulator runs the file. */
-const isSimulated = (file: string): boolean => !isTransport(file);
-
-/** The first failing one of these tests, or undefined. */
-const caughtByTests = (directory: string, files: readonly string[]): string | undefined => {
-  const options = ['--test', '--test-isolation=none', '--test-reporter=tap'];
-  const { isPassed, timedOut, output } = run(directory, [...options, ...files]);
-  if (isPassed) return undefined;
-  const failed = /^not ok \d+ - (.*)$/m.exec(output)?.[1];
-  if (failed === undefined && !timedOut) throw new Error(`no test failed by name:\n${output}`);
-  return failed ?? 'the tests time out';
-};
-
-/** The first failing seed and its property, or undefined. */
-const caughtBySimulator = (directory: string): string | undefined => {
-  const { isPassed, timedOut, output } = run(directory, [
-    'test/sim/sim-main.ts',
-    '--seeds',
-    values.seeds,
-  ]);
-  if (isPassed) return undefined;
-  const failed = /^seed (\d+) failed: (.*)$/m.exec(output);
-  if (failed === null) return timedOut ? 'the run times out' : 'the run crashes';
-  return `seed ${failed[1]}: ${(failed[2] ?? '').slice(0, 90)}`;
-};
-
-const mutate = (directory: string, mutation: Mutation): void => {
-  const path = join(directory, 'src', mutation.file);
-  const source = readFileSync(path, 'utf8');
-  if (source.split(mutation.find).length !== 2) {
-    throw new Error(`"${mutation.name}": its text must occur exactly once in ${mutation.file}`);
-  }
-  writeFileSync(
-    path,
-    source.replace(mutation.find, () => mutation.replace),
-  );
-};
-
-const cell = (text: string | undefined): string => (text ?? '-').replaceAll('|', '\\|');
-
-/** Runs a callback on a temporary copy of the sources. */
-const withCopy = <T>(action: (directory: string) => T): T => {
-  const directory = mkdtempSync(join(tmpdir(), 'mutation-'));
-  try {
-    for (const path of copiedPaths)
-      cpSync(join(root, path), join(directory, path), { recursive: true });
-    symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
-    return action(directory);
-  } finally {
-    rmSync(directory, { recursive: true, force: true });
-  }
-};
-
-// The unmodified sources must pass, or every mutation would appear to be caught.
-withCopy((directory) => {
-  const files = ['raft/', 'log/', 'transport/'].flatMap(testsOf);
-  const failure = caughtByTests(directory, files) ?? caughtBySimulator(directory);
-  if (failure !== undefined) throw new Error(`without a mutation: ${failure}`);
+const testsIn = (...files: readonly string[]): Check => ({
+  parameters: [
+    '--test',
+    '--test-isolation=none',
+    '--test-reporter=tap',
+    `--test-timeout=${testTimeoutMs}`,
+    ...files.map((file) => `test/${file}.test.ts`),
+  ],
+  failure: /^ *not ok \d+ - (.*)\n[\s\S]*?^ +\.\.\.\n/m,
 });
 
-/** The table's rows by mutation name. */
-const table = join(import.meta.dirname, 'MUTATIONS.md');
-const rows = new Map<string, string>();
-for (const row of readFileSync(table, 'utf8').match(/^\| .* \| .*\.ts \| .*$/gm) ?? []) {
-  rows.set(row.split(' | ')[0]?.slice(2) ?? '', row);
-}
+const simulatorWith = (seeds: string): Check => ({
+  parameters: ['test/sim/sim-main.ts', '--seeds', seeds],
+  failure: /^(seed \d+ failed: .*)\n/m,
+});
 
-for (const mutation of mutations.filter(({ name }) => name.includes(values.only))) {
-  withCopy((directory) => {
-    mutate(directory, mutation);
-    const byTests = caughtByTests(directory, testsOf(mutation.file));
-    const bySimulator = isSimulated(mutation.file) ? caughtBySimulator(directory) : undefined;
-    const row = `| ${mutation.name} | ${mutation.file} | ${cell(byTests)} | ${cell(bySimulator)} |`;
-    rows.set(mutation.name, row);
-    process.stdout.write(`${row}\n`);
+const raftTests = testsIn('raft/*', 'conformance/raft/*');
+const logTests = testsIn('log/*');
+/** Those about the delivery and order of messages. The simulator does not run the transport. */
+const transportTests = testsIn('transport/{calls,frame-link,hostile-peers,snapshots,links}');
+
+const testsOf = ({ file }: Mutation): Check => {
+  if (file.startsWith('raft/')) return raftTests;
+  return file.startsWith('log/') ? logTests : transportTests;
+};
+
+/** Ends the program at its first failure. */
+const run = async (copy: string, { parameters, failure }: Check): Promise<Outcome> => {
+  const child = spawn(process.execPath, ['--disable-warning=ExperimentalWarning', ...parameters], {
+    cwd: copy,
+    // A killed test cannot remove its temporary files, so they must go away with the copy.
+    env: { PATH: process.env['PATH'], TMPDIR: copy, NODE_COMPILE_CACHE: join(copy, 'code-cache') },
+    stdio: ['ignore', 'pipe', 'inherit'],
+    timeout: checkTimeoutMs,
+    // The test runner's SIGTERM handler would never run during an infinite loop.
+    killSignal: 'SIGKILL',
   });
+  let output = '';
+  child.stdout.setEncoding('utf8').on('data', (text: string) => {
+    output += text;
+    if (failure.test(output)) child.kill('SIGKILL');
+  });
+  await once(child, 'close');
+  if (child.exitCode === 0) return { kind: 'survived', detail: 'nothing fails' };
+  const [report, name = ''] = failure.exec(output) ?? [];
+  if (report === undefined) {
+    return { kind: 'broken', detail: `the run ended with ${child.signalCode ?? child.exitCode}` };
+  }
+  // A file does not load, or the replacement uses a name that the source no longer has.
+  if (name.endsWith('.test.ts') || /SyntaxError|is not defined|is not a function/.test(report)) {
+    return { kind: 'broken', detail: report };
+  }
+  const detail = report.includes('testTimeoutFailure') ? `${name} (timed out)` : name;
+  return { kind: 'caught', detail };
+};
+
+/** If the unchanged sources failed too, every mutation would appear to be caught. */
+const requirePass = async (copy: string, check: Check): Promise<void> => {
+  const { kind, detail } = await run(copy, check);
+  if (kind !== 'survived') throw new Error(`without a mutation: ${detail}`);
+};
+
+const tryMutation = async (copy: string, mutation: Mutation): Promise<Outcome> => {
+  const path = join(copy, 'src', mutation.file);
+  const source = readFileSync(path, 'utf8');
+  const parts = source.split(mutation.find);
+  if (parts.length !== 2) {
+    return { kind: 'broken', detail: `its text must occur exactly once in ${mutation.file}` };
+  }
+  writeFileSync(path, parts.join(mutation.replace));
+  const tests = testsOf(mutation);
+  let outcome = await run(copy, tests);
+  if (outcome.kind === 'survived' && tests !== transportTests) {
+    outcome = await run(copy, simulatorWith(values.seeds));
+  }
+  writeFileSync(path, source);
+  // Only the seeds that ran need to pass without the mutation. All would take a minute.
+  const lastSeed = /^seed (\d+)/.exec(outcome.detail)?.[1];
+  if (lastSeed !== undefined) await requirePass(copy, simulatorWith(lastSeed));
+  return outcome;
+};
+
+const selected = mutations.filter(({ name }) => new RegExp(values.only).test(name));
+if (selected.length === 0) throw new Error(`no mutation matches ${values.only}`);
+
+const root = join(import.meta.dirname, '..', '..');
+const copy = mkdtempSync(join(tmpdir(), 'mutation-'));
+try {
+  const filter = (path: string): boolean => !path.endsWith('node_modules');
+  for (const path of ['package.json', 'src', 'certs-tool', 'test']) {
+    cpSync(join(root, path), join(copy, path), { recursive: true, filter });
+  }
+  symlinkSync(join(root, 'node_modules'), join(copy, 'node_modules'));
+
+  process.stdout.write('running the tests without a mutation ...\n');
+  for (const tests of new Set(selected.map(testsOf))) await requirePass(copy, tests);
+
+  const missed: string[] = [];
+  for (const [at, mutation] of selected.entries()) {
+    const { kind, detail } = await tryMutation(copy, mutation);
+    process.stdout.write(`${at + 1}/${selected.length} ${kind}: ${mutation.name}\n  ${detail}\n`);
+    if (kind !== 'caught') missed.push(`${kind}: ${mutation.name}\n`);
+  }
+  const caught = selected.length - missed.length;
+  process.stdout.write(`\n${caught} of ${selected.length} are caught\n${missed.join('')}`);
+  process.exitCode = missed.length === 0 ? 0 : 1;
+} finally {
+  rmSync(copy, { recursive: true, force: true });
 }
-
-const currentRows = mutations.flatMap(({ name }) => rows.get(name) ?? []);
-const caught = currentRows.filter((row) => !row.endsWith('| - | - |'));
-const text = `# Mutation testing results
-
-Generated by \`node test/sim/mutations-main.ts\` from the list in \`mutations.ts\`: each fault alone, first
-against the tests of its directory (the first that fails is named), then against up to ${values.seeds} seeds of the
-simulator, which does not include the transport. ${caught.length} of ${mutations.length} are caught.
-
-| fault | file | test | simulator |
-|---|---|---|---|
-${currentRows.join('\n')}
-`;
-writeFileSync(table, text);
-process.exitCode = caught.length === mutations.length ? 0 : 1;

@@ -1,4 +1,5 @@
-// The mutation list matches the sources and MUTATIONS.md.
+// The mutation list matches the sources, so that a change need not wait for a release to learn
+// that it has broken `npm run test:mutants`.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -9,14 +10,5 @@ test('every mutation matches its source file exactly once', () => {
     const source = readFileSync(new URL(`../../src/${file}`, import.meta.url), 'utf8');
     assert.equal(source.split(find).length, 2, name);
     assert.notEqual(find, replace, name);
-  }
-});
-
-test('MUTATIONS.md lists every mutation as caught', () => {
-  const table = readFileSync(new URL('MUTATIONS.md', import.meta.url), 'utf8');
-  for (const { name, file } of mutations) {
-    const row = table.split('\n').find((line) => line.startsWith(`| ${name} | ${file} |`));
-    assert.ok(row, `${name}: run mutations-main.ts`);
-    assert.ok(!row.endsWith('| - | - |'), `${name} is not caught`);
   }
 });

@@ -1,5 +1,5 @@
 // Deliberate bugs in the Raft core, the log and the transport. Each must be caught by a unit test,
-// a golden transcript or the simulator. mutations-main.ts runs them and writes MUTATIONS.md.
+// a golden transcript or the simulator. `npm run test:mutants` runs them.
 
 import { electionMutations } from '#test/sim/mutations/elections.ts';
 import { logMutations } from '#test/sim/mutations/log.ts';

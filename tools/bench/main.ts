@@ -1,13 +1,13 @@
 // Measures local clusters and prints Markdown tables. Linux only. See docs/performance.md.
 import assert from 'node:assert/strict';
-import { execFileSync, spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Option, program } from 'commander';
 import { type ClusterFile, removeDirectory } from '#test/e2e/support/cluster.ts';
-import { programOfCommit } from '#test/e2e/support/old-release.ts';
+import { buildOfCommit } from '#test/e2e/support/old-release.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { currentPrograms } from '../bundle.mjs';
 import { root } from '../find-node.mjs';
@@ -46,15 +46,6 @@ interface Options {
 }
 
 const directory = mkdtempSync(join(tmpdir(), 'stockade-bench-'));
-
-/** The directory of a commit's programs. They are built once, with its own dependencies. */
-const buildOf = (commit: string): string => {
-  const hash = execFileSync('git', ['rev-parse', '--short=8', `${commit}^{commit}`], { cwd: root });
-  const sources = join(root, 'build', 'commits', hash.toString().trim());
-  mkdirSync(sources, { recursive: true });
-  if (!existsSync(join(sources, 'old/src/package.json'))) programOfCommit(commit, sources);
-  return join(sources, 'old');
-};
 
 const ownBuild = async (): Promise<string> =>
   program.opts<{ programs?: string }>().programs ?? (await currentPrograms());
@@ -148,7 +139,8 @@ const throughput = async (options: Options): Promise<void> => {
   if (options.rqlited !== undefined) {
     clusters.push(await startRqlite(options.rqlited, join(directory, 'rqlite')));
   }
-  if (options.commit !== undefined) clusters.push(await start(3, buildOf(options.commit), 'other'));
+  if (options.commit !== undefined)
+    clusters.push(await start(3, buildOfCommit(options.commit), 'other'));
   await delay(options.idle * 1000);
   const idle = clusters.map(memoryPerNode);
   process.stderr.write('warming up\n');
@@ -175,7 +167,7 @@ interface ApplicationOptions extends Schedule, Pick<Options, 'commit' | 'only'> 
 
 const namedBuild = async (commit: string | undefined): Promise<Build> => {
   if (commit === undefined) return { name: 'Stockade', programs: await ownBuild(), sources: root };
-  const programs = buildOf(commit);
+  const programs = buildOfCommit(commit);
   return { name: commit, programs, sources: dirname(programs) };
 };
 
@@ -220,7 +212,7 @@ interface AllocationOptions extends Pick<Options, 'commit' | 'only'> {
 
 const allocation = async (options: AllocationOptions): Promise<void> => {
   const { commit, only, profile, top } = options;
-  const build = commit === undefined ? await ownBuild() : buildOf(commit);
+  const build = commit === undefined ? await ownBuild() : buildOfCommit(commit);
   const copy = join(build, 'probed');
   copyWithProbe(build, copy, { isRepeatable: false, profile: top > 0 ? profile : undefined });
   const stockade = await start(3, copy);

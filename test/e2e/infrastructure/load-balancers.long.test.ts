@@ -1,11 +1,10 @@
-// Rolling restarts behind real load balancers, with the configurations from config/. With
-// STOCKADE_UPGRADE_FROM, the nodes begin with that commit, so the first restarts are an upgrade.
+// Rolling restarts behind real load balancers, with the configurations from config/. At full size,
+// the nodes begin with the previous release, so the first restarts are an upgrade.
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
@@ -17,13 +16,8 @@ import {
   behindBalancer,
   localBalancerConfig,
 } from '#test/e2e/support/balancer-config.ts';
-import {
-  Cluster,
-  eventually,
-  removeDirectory,
-  steadyElectionMs,
-} from '#test/e2e/support/cluster.ts';
-import { programOfCommit } from '#test/e2e/support/old-release.ts';
+import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
+import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { processTreeOf } from '#test/e2e/support/process-tree.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
 import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
@@ -49,16 +43,13 @@ interface Call {
 
 test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), async (t) => {
   await install(clients);
-  const oldCommit = process.env['STOCKADE_UPGRADE_FROM'];
-  const oldSources = mkdtempSync(join(tmpdir(), 'stockade-old-'));
   const cluster = await Cluster.startEdited(
     (text) =>
       `${behindBalancer(text)}raft:\n  electionMs: ${isFullSize ? 600 : steadyElectionMs}\n`,
     ['--no-restart'],
-    oldCommit === undefined ? undefined : programOfCommit(oldCommit, oldSources),
+    isFullSize ? programOfCommit(previousRelease) : undefined,
   );
   t.after(() => cluster.remove());
-  t.after(() => removeDirectory(oldSources));
   await cluster.execute(0, ['CREATE TABLE t (key TEXT)']);
   const { nodes, ca } = cluster.file;
   // Its address rule shows that a WebSocket gets the client's address, not the proxy's.
@@ -164,7 +155,7 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
             running[at] = startNode(t, config);
             await waitUntilReady(at);
             // In an upgrade, each release leads while the other follows.
-            if (oldCommit === undefined) continue;
+            if (!isFullSize || round > 0) continue;
             for (const leader of [at, nodes.length - 1]) {
               await cluster.transferTo(leader);
               await waitForWrites();

@@ -9,7 +9,6 @@ import { bcryptCostMin } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import type { FormatStatus } from '#cluster/membership/format-switch.ts';
-import { temporaryDirectory } from '#test/db/support.ts';
 import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 import { programOfCommit } from '#test/e2e/support/old-release.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
@@ -28,7 +27,7 @@ interface Store {
 }
 
 test('an upgrade of the data format loses no write, user or denial', options, async (t) => {
-  const old = programOfCommit(oldCommit ?? '', temporaryDirectory(t));
+  const old = programOfCommit(oldCommit ?? '');
   const cluster = await Cluster.startFromNothing(3, ['--no-restart'], old);
   t.after(() => cluster.remove());
   const { nodes } = cluster.file;

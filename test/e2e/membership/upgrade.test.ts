@@ -1,25 +1,19 @@
-// A rolling upgrade under load. STOCKADE_UPGRADE_FROM names the commit or tag of the old build.
-// Without it, the old build is a copy of this one with another SQLite, which needs no history.
+// A rolling upgrade under load from the previous release, which runs on its own Node.js.
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { temporaryDirectory } from '#test/db/support.ts';
+import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, stockade } from '#test/e2e/support/cluster.ts';
 import { transferLeadership, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
-import { programOfCommit } from '#test/e2e/support/old-release.ts';
-import { programWithEngine } from '#test/e2e/support/other-engine.ts';
+import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
 
-const oldCommit = process.env['STOCKADE_UPGRADE_FROM'];
+const needsRelease = requiresCommit(previousRelease);
 
-test('a cluster under load is upgraded node by node, and loses no acknowledged write', async (t) => {
-  const directory = temporaryDirectory(t);
-  const old =
-    oldCommit === undefined
-      ? programWithEngine(directory, { concat_ws: 'concat_xx' })
-      : programOfCommit(oldCommit, directory);
+test('a rolling upgrade under load loses no acknowledged write', needsRelease, async (t) => {
+  const old = programOfCommit(previousRelease);
   const cluster = await Cluster.startFromNothing(3, ['--no-restart'], old);
   t.after(() => cluster.remove());
   const load = await RecordedLoad.start(cluster, 1);

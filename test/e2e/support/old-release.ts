@@ -1,7 +1,12 @@
-// Obtains the program of an earlier release, for the tests of upgrades.
-import { execFileSync } from 'node:child_process';
-import { existsSync } from 'node:fs';
+// Builds earlier commits, for the tests of upgrades and for benchmarks.
+import { execFileSync, spawnSync } from 'node:child_process';
+import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
+
+/** The commit from which the tests upgrade: that of 1.2.0. */
+export const previousRelease = '8d80c8fb633ef86086650351a082dfdfad57b733';
+
+const root = join(import.meta.dirname, '../../..');
 
 /** The Node.js for a program. One from `programOfCommit` gets the runtime that its commit pins. */
 export const runtimeOf = (program: string): string => {
@@ -9,17 +14,44 @@ export const runtimeOf = (program: string): string => {
   return existsSync(pinned) ? pinned : process.execPath;
 };
 
-/**
- * Builds a commit in an empty directory, with its own dependencies, and returns its program. The
- * path of a bundled `main.js` is returned as it is.
- */
-export const programOfCommit = (commit: string, directory: string): string => {
-  if (commit.endsWith('/main.js')) return commit;
-  const archive = join(directory, 'source.tar');
-  const repository = join(import.meta.dirname, '../../..');
-  execFileSync('git', ['archive', '--output', archive, commit], { cwd: repository });
-  const options = { cwd: directory, stdio: 'inherit' } as const;
-  execFileSync('tar', ['-xf', archive], options);
-  execFileSync(process.execPath, ['tools/run.mjs', 'tools/bundle.mjs', 'old'], options);
-  return join(directory, 'old/src/cli/main.js');
+/** The hash of a commit or tag. Undefined if it is missing, as in a shallow clone or an archive. */
+export const findCommit = (commit: string): string | undefined => {
+  const parameters = ['rev-parse', '--verify', `${commit}^{commit}`];
+  const { status, stdout } = spawnSync('git', parameters, { cwd: root, encoding: 'utf8' });
+  return status === 0 ? stdout.trim() : undefined;
 };
+
+export const describeMissingCommit = (commit: string): string =>
+  `git does not find the commit ${commit}: use a full clone, or run \`git fetch --unshallow\``;
+
+/** `complete` is written last, so that an interrupted build is repeated instead of used. */
+const buildScript = `
+  directory=$1 commit=$2 node=$3
+  if [ -e "$directory/complete" ]; then exit; fi
+  rm -rf "$directory"
+  mkdir "$directory"
+  git archive "$commit" | tar -x -C "$directory"
+  cd "$directory"
+  "$node" tools/run.mjs tools/bundle.mjs old
+  touch complete`;
+
+/**
+ * Returns the directory of a commit's bundled programs. The first call builds them in
+ * build/commits with that commit's dependencies, and calls in other processes wait for it.
+ *
+ * @throws if the commit is missing, or cannot be installed or built
+ */
+export const buildOfCommit = (commit: string): string => {
+  const hash = findCommit(commit);
+  if (hash === undefined) throw new Error(describeMissingCommit(commit));
+  const builds = join(root, 'build', 'commits');
+  mkdirSync(builds, { recursive: true });
+  const directory = join(builds, hash.slice(0, 8));
+  const build = ['sh', '-ec', buildScript, 'sh', directory, hash, process.execPath];
+  execFileSync('flock', [`${directory}.lock`, ...build], { cwd: root, stdio: 'inherit' });
+  return join(directory, 'old');
+};
+
+/** The main file of `stockade` in {@link buildOfCommit}. */
+export const programOfCommit = (commit: string): string =>
+  join(buildOfCommit(commit), 'src/cli/main.js');

@@ -255,6 +255,13 @@ export const readerIn = (context: CleanupScope, dataDirectory: string): Reader =
   return reader;
 };
 
+/** A reader of a new database, in which these statements have run. */
+export const readerWith = (context: CleanupScope, schema: readonly string[]): Reader => {
+  const directory = temporaryDirectory(context);
+  assert.doesNotMatch(executeJson(writerIn(context, directory), schema), /"error"/);
+  return readerIn(context, directory);
+};
+
 /** The `results` array of a read, as JSON text. */
 export const queryJson = (
   reader: Reader,

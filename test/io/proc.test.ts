@@ -1,9 +1,12 @@
-// Lowering a process's priority affects all its threads and never its parent.
+// The priority of a process, and the memory of a tree of processes.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { systemFiles } from '#io/file-system.ts';
+import { treeMemoryOf } from '#io/proc.ts';
 import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
 
 const program = `import { readdirSync, readFileSync } from 'node:fs';
@@ -32,3 +35,15 @@ test(
     assert.deepEqual(await runChild(false), [true, false]);
   },
 );
+
+test("a child that is still a copy of its parent does not count the parent's memory again", async (t) => {
+  const script = "(echo forked; read line; exec /bin/sh -c 'echo started; read line'); true";
+  const parent = spawn('/bin/sh', ['-c', script]);
+  t.after(() => parent.stdin.end());
+  const count = () => treeMemoryOf(parent.pid ?? 0, systemFiles).length;
+  await once(parent.stdout, 'data');
+  assert.equal(count(), 1);
+  parent.stdin.write('\n');
+  await once(parent.stdout, 'data');
+  assert.equal(count(), 2);
+});

@@ -6,6 +6,7 @@ import {
   authorizeText,
   executeJson,
   readerIn,
+  readerWith,
   temporaryDirectory,
   writerIn,
 } from '#test/db/support.ts';
@@ -27,12 +28,10 @@ test('a table with the name of an unused shadow table is harmless', (t) => {
 });
 
 test('a virtual table cannot claim a user table as a shadow table', (t) => {
-  const directory = temporaryDirectory(t);
-  executeJson(writerIn(t, directory), [
+  const reader = readerWith(t, [
     'CREATE TABLE ft_content(a)',
     "CREATE VIRTUAL TABLE other USING fts5(a, content='')",
   ]);
-  const reader = readerIn(t, directory);
   for (const text of [
     "CREATE VIRTUAL TABLE ft USING fts5(a, content='')",
     'ALTER TABLE other RENAME TO ft',

@@ -10,6 +10,7 @@ import {
   executeJson,
   queryJson,
   readerIn,
+  readerWith,
   temporaryDirectory,
   writerIn,
 } from '#test/db/support.ts';
@@ -25,9 +26,7 @@ const names = [
 ];
 
 test('the names of table-valued functions are reserved', (t) => {
-  const directory = temporaryDirectory(t);
-  executeJson(writerIn(t, directory), ['CREATE TABLE t(a)']);
-  const reader = readerIn(t, directory);
+  const reader = readerWith(t, ['CREATE TABLE t(a)']);
   for (const name of [...names, "'JSONB_Tree'"]) {
     for (const text of [
       `CREATE TABLE ${name}(x)`,

@@ -1,30 +1,20 @@
 // Reads that SQLite's authorizer callback does not report, and that only the bytecode shows. If a
 // new SQLite compiled them to other opcodes, table rules would silently cease to cover them.
 import assert from 'node:assert/strict';
-import { type TestContext, test } from 'node:test';
-import {
-  authorizeText,
-  executeJson,
-  readerIn,
-  temporaryDirectory,
-  writerIn,
-} from '#test/db/support.ts';
+import { test } from 'node:test';
+import { authorizeText, readerWith } from '#test/db/support.ts';
 
-const openReader = (t: TestContext) => {
-  const directory = temporaryDirectory(t);
-  executeJson(writerIn(t, directory), [
-    'CREATE TABLE plain(a, b)',
-    'CREATE TABLE covered(a UNIQUE, b UNIQUE)',
-    'CREATE TABLE keyed(a PRIMARY KEY, b) WITHOUT ROWID',
-    'CREATE VIRTUAL TABLE search USING fts5(a, b)',
-    'CREATE TABLE copy(a, b)',
-    'CREATE TABLE objects(type TEXT, name TEXT, tbl_name TEXT, rootpage INT, sql TEXT)',
-  ]);
-  return readerIn(t, directory);
-};
+const schema = [
+  'CREATE TABLE plain(a, b)',
+  'CREATE TABLE covered(a UNIQUE, b UNIQUE)',
+  'CREATE TABLE keyed(a PRIMARY KEY, b) WITHOUT ROWID',
+  'CREATE VIRTUAL TABLE search USING fts5(a, b)',
+  'CREATE TABLE copy(a, b)',
+  'CREATE TABLE objects(type TEXT, name TEXT, tbl_name TEXT, rootpage INT, sql TEXT)',
+];
 
 test('a table counts as read if it is only joined or copied, however it is stored', (t) => {
-  const reader = openReader(t);
+  const reader = readerWith(t, schema);
   for (const table of ['plain', 'covered', 'keyed', 'search']) {
     for (const text of [
       `SELECT a FROM (SELECT 1 a) JOIN ${table} USING (a)`,
@@ -38,7 +28,7 @@ test('a table counts as read if it is only joined or copied, however it is store
 });
 
 test('a write cannot read root pages by a join, or by copying whole rows of the schema', (t) => {
-  const reader = openReader(t);
+  const reader = readerWith(t, schema);
   for (const text of [
     'INSERT INTO copy SELECT name, 1 FROM sqlite_schema NATURAL JOIN (SELECT 2 AS rootpage)',
     'INSERT INTO objects SELECT * FROM sqlite_schema',

@@ -1,17 +1,10 @@
 // Table access through full-text indexes with external content.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import {
-  authorizeText,
-  executeJson,
-  readerIn,
-  temporaryDirectory,
-  writerIn,
-} from '#test/db/support.ts';
+import { authorizeText, readerWith } from '#test/db/support.ts';
 
 test('reading a full-text index counts as reading its content table or view', (t) => {
-  const directory = temporaryDirectory(t);
-  executeJson(writerIn(t, directory), [
+  const reader = readerWith(t, [
     'CREATE TABLE secret(id INTEGER PRIMARY KEY, text)',
     'CREATE VIEW "some view" AS SELECT id, text FROM secret',
     'CREATE TABLE content(content)',
@@ -24,7 +17,6 @@ test('reading a full-text index counts as reading its content table or view', (t
     'CREATE VIRTUAL TABLE short USING fts5(text, c=secret, content_rowid=id)',
     'CREATE VIEW over AS SELECT text FROM ft',
   ]);
-  const reader = readerIn(t, directory);
   const reads = (text: string): readonly string[] => {
     const result = authorizeText(reader, text);
     assert.ok(result.kind === 'allowed', `${text}: ${JSON.stringify(result)}`);

@@ -1,18 +1,10 @@
 // Work of full-text indexes that SQLite's authorizer callback does not report.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import {
-  authorizeText,
-  executeJson,
-  readerIn,
-  temporaryDirectory,
-  writerIn,
-} from '#test/db/support.ts';
+import { authorizeText, readerWith } from '#test/db/support.ts';
 
 const authorizerFor = (t: TestContext, schema: readonly string[]): ((text: string) => string) => {
-  const directory = temporaryDirectory(t);
-  assert.doesNotMatch(executeJson(writerIn(t, directory), schema), /error/);
-  const reader = readerIn(t, directory);
+  const reader = readerWith(t, schema);
   return (text) => authorizeText(reader, text).kind;
 };
 

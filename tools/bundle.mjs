@@ -31,7 +31,9 @@ const directories = ['src', 'certs-tool'];
 
 /** Paths from the project's root. */
 const sources = directories.flatMap((directory) =>
-  readdirSync(join(root, directory), { recursive: true, encoding: 'utf8' }).map((name) => join(directory, name)),
+  readdirSync(join(root, directory), { recursive: true, encoding: 'utf8' }).map((name) =>
+    join(directory, name),
+  ),
 );
 const programs = sources.filter(isProgram);
 

@@ -29,7 +29,9 @@ const nodeOfCheckout = () => {
 const nodeOfPackage = async () => {
   /** @type {{ runtimes: { name: string, version: string, integrity: string }[] }} */
   const { runtimes } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-  const locked = runtimes.find(({ name }) => name === runtimePackage) ?? fail(`package.json does not list ${runtimePackage}. Install Stockade again.`);
+  const locked =
+    runtimes.find(({ name }) => name === runtimePackage) ??
+    fail(`package.json does not list ${runtimePackage}. Install Stockade again.`);
   const directory = join(root, 'runtime', `${locked.name}-${locked.version}`);
   const pinned = join(directory, 'bin', 'node');
   if (existsSync(pinned)) return pinned;

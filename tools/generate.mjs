@@ -51,8 +51,8 @@ const declareField = (field) => {
  * @returns {protobuf.Type[]}
  */
 const messagesIn = (object) => {
- if (object instanceof protobuf.Type) return [object];
- return object instanceof protobuf.Namespace ? object.nestedArray.flatMap(messagesIn) : [];
+  if (object instanceof protobuf.Type) return [object];
+  return object instanceof protobuf.Namespace ? object.nestedArray.flatMap(messagesIn) : [];
 };
 
 /**
@@ -62,8 +62,8 @@ const messagesIn = (object) => {
  */
 const enumsIn = (message) =>
   message.nestedArray.map((nested) => {
- if (!(nested instanceof protobuf.Enum)) throw new Error(`${nested.name} must not be nested`);
- const { name, values } = nested;
+    if (!(nested instanceof protobuf.Enum)) throw new Error(`${nested.name} must not be nested`);
+    const { name, values } = nested;
     const prefix = `${name.toUpperCase()}_`;
     const members = Object.entries(values).map(([key, value]) => [key.replace(prefix, ''), value]);
     return { name: `${message.name}_${name}`, json: JSON.stringify(Object.fromEntries(members)) };

@@ -21,7 +21,9 @@ const isInstalled = () => {
   if (!existsSync(record)) return false;
   const installed = readPackages(record);
   return Object.entries(readPackages(join(root, 'package-lock.json'))).every(([path, locked]) =>
-    path in installed ? installed[path]?.version === locked.version : path === '' || locked.optional,
+    path in installed
+      ? installed[path]?.version === locked.version
+      : path === '' || locked.optional,
   );
 };
 

@@ -4,8 +4,9 @@
 //   npm run test:long              fault, fuzz and multi-node tests
 //   npm test -- PATH [PATH ...]    the given files, or all tests in the given directories
 //
-// With --minutes=N, files that would not finish in that time are left out, and named. Other
-// options, such as --test-name-pattern=REGEX, go to Node.js.
+// With --minutes=N, files that would not finish in that time are left out, and named.
+// --timeout=N gives each test N minutes. Other options, such as --test-name-pattern=REGEX,
+// go to Node.js.
 //
 // Tests start the bundled programs, as they are shipped. Set STOCKADE_TEST_SOURCES=1 to start them
 // from their sources instead.
@@ -15,7 +16,7 @@ import { join, relative, resolve } from 'node:path';
 import { currentPrograms } from './bundle.mjs';
 import { root } from './find-node.mjs';
 import { describeRun, runFiles } from './test-runner/run-files.ts';
-import { inOrderOf, isLong, isRequired } from './test-runner/suites.ts';
+import { inOrderOf, isLong, isRequired, timeoutMinutesOf } from './test-runner/suites.ts';
 
 /**
  * @param {string} path
@@ -31,8 +32,11 @@ const findTestFiles = (path) =>
 
 const parameters = process.argv.slice(2);
 const paths = parameters.filter((parameter) => !parameter.startsWith('--'));
-const nodeOptions = parameters.filter((parameter) => /^--(?!long$|minutes=)/.test(parameter));
+const nodeOptions = parameters.filter((parameter) =>
+  /^--(?!long$|minutes=|timeout=)/.test(parameter),
+);
 const minutes = parameters.find((parameter) => parameter.startsWith('--minutes='))?.split('=')[1];
+const timeout = parameters.find((parameter) => parameter.startsWith('--timeout='))?.split('=')[1];
 
 /** @param {string} reason */
 const refuse = (reason) => {
@@ -41,6 +45,9 @@ const refuse = (reason) => {
 };
 for (const path of paths) if (!existsSync(path)) refuse(`${path} does not exist`);
 if (minutes !== undefined && !/^-?\d+$/.test(minutes)) refuse('--minutes must be an integer');
+if (timeout !== undefined && !/^[1-9]\d{0,3}$/.test(timeout)) {
+  refuse('--timeout must be from 1 to 9999 minutes');
+}
 
 const files =
   paths.length > 0
@@ -65,6 +72,7 @@ const run = await runFiles({
     : { ...process.env, STOCKADE_TEST_PROGRAMS: await currentPrograms() },
   limitSeconds: minutes === undefined ? Infinity : 60 * Number(minutes),
   isRequired,
+  timeoutMsOf: (file) => 60_000 * Number(timeout ?? timeoutMinutesOf(file)),
   print: (text) => process.stdout.write(text),
 });
 process.stdout.write(describeRun(run));

@@ -28,7 +28,9 @@ const testFiles = readdirSync(join(root, 'test'), { recursive: true, encoding: '
  */
 const readTestNames = (path) => {
   const text = readFileSync(join(root, 'test', path), 'utf8');
-  return [...text.matchAll(testNamePattern)].map(([, , name = '']) => name.replaceAll(/\\(.)/g, '$1'));
+  return [...text.matchAll(testNamePattern)].map(([, , name = '']) =>
+    name.replaceAll(/\\(.)/g, '$1'),
+  );
 };
 
 /**

@@ -99,9 +99,7 @@ const attemptsOn = async (t: TestContext, database: ArchivedDatabase): Promise<A
   ];
 };
 
-const options = { ...needsCompiler, timeout: 900_000 };
-
-test('BAK-09 a bug in SQLite gives a job nothing but its input and output', options, async (t) => {
+test('BAK-09 a bug in SQLite gives a job only its input and output', needsCompiler, async (t) => {
   const database = new ArchivedDatabase(t);
   const { directory } = database;
   await database.backUp();

@@ -4,11 +4,20 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { describeRun, type Run, runFiles } from '../../tools/test-runner/run-files.ts';
+import {
+  describeRun,
+  type Run,
+  type RunOptions,
+  runFiles,
+} from '../../tools/test-runner/run-files.ts';
 import { inOrderOf, isRequired } from '../../tools/test-runner/suites.ts';
 
 /** Runs files with these tests. Only `required.cjs` is never left out. */
-const run = (t: TestContext, tests: Record<string, string>, limitSeconds: number): Promise<Run> => {
+const run = (
+  t: TestContext,
+  tests: Record<string, string>,
+  overrides: Partial<RunOptions> = {},
+): Promise<Run> => {
   const directory = temporaryDirectory(t);
   for (const [file, body] of Object.entries(tests))
     writeFileSync(join(directory, file), `require('node:test').test('it', () => { ${body} });`);
@@ -17,9 +26,11 @@ const run = (t: TestContext, tests: Record<string, string>, limitSeconds: number
     directory,
     nodeOptions: [],
     environment: {},
-    limitSeconds,
+    limitSeconds: Infinity,
+    timeoutMsOf: () => 600_000,
     isRequired: (file) => file === 'required.cjs',
     print: () => undefined,
+    ...overrides,
   });
 };
 
@@ -30,14 +41,38 @@ test('a file fails if a test fails, or if its process ends early, whatever its e
     'exits.cjs': 'process.exit(0)',
     'killed.cjs': "process.kill(process.pid, 'SIGKILL')",
   };
-  const summary = describeRun(await run(t, tests, Infinity));
+  const summary = describeRun(await run(t, tests));
   const failed = /^Failed:\n((?: {2}.*\n)+)/m.exec(summary)?.[1]?.trim().split(/\s+/);
   assert.deepEqual(failed?.toSorted(), ['exits.cjs', 'killed.cjs', 'throws.cjs']);
   assert.match(summary, /^1 passed, 3 failed, 0 skipped$/m);
 });
 
+for (const [what, body, report] of [
+  ['waits', 'return new Promise(() => setInterval(() => {}, 1000))', /✖ it \(/],
+  ['blocks', 'Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)', /the test "it"/],
+] as const) {
+  test(`a test that ${what} forever fails, and is named`, async (t) => {
+    let output = '';
+    const print = (text: string): void => {
+      output += text;
+    };
+    // On a slow machine, a short timeout ends the process before it has reached its test.
+    for (let timeoutMs = 250; !report.test(output); timeoutMs *= 2) {
+      assert.ok(timeoutMs < 100_000, output);
+      const { results } = await run(
+        t,
+        { 'hangs.cjs': body },
+        { timeoutMsOf: () => timeoutMs, print },
+      );
+      assert.equal(results[0]?.failed, 1);
+    }
+  });
+}
+
 test('without time, a required file still runs, and the others are named', async (t) => {
-  const summary = describeRun(await run(t, { 'optional.cjs': '', 'required.cjs': '' }, 0));
+  const summary = describeRun(
+    await run(t, { 'optional.cjs': '', 'required.cjs': '' }, { limitSeconds: 0 }),
+  );
   assert.match(summary, /^Left out for lack of time:\n {2}optional\.cjs\n\n1 files/m);
   assert.match(summary, /^1 passed, 0 failed/m);
 });

@@ -21,7 +21,11 @@ const { values: options } = parseArgs({
     output: { type: 'string', default: join(root, 'build') },
   },
 });
-const selected = options.only.map((name) => targets.find((target) => target === name) ?? fail(`--only must be one of ${targets.join(', ')}.`));
+const selected = options.only.map(
+  (name) =>
+    targets.find((target) => target === name) ??
+    fail(`--only must be one of ${targets.join(', ')}.`),
+);
 
 const output = resolve(options.output);
 mkdirSync(output, { recursive: true });

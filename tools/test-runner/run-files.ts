@@ -1,8 +1,11 @@
 // Runs test files side by side, as many as keep the cores busy, and reports where the time went.
-import { spawn } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { availableParallelism, cpus } from 'node:os';
+import { createInterface } from 'node:readline';
+import type { Readable } from 'node:stream';
+import { processTreeOf } from '#test/e2e/support/process-tree.ts';
 
 export interface RunOptions {
   /** In the order in which they start. */
@@ -15,6 +18,8 @@ export interface RunOptions {
   readonly limitSeconds: number;
   /** Whether a file runs regardless of the limit. */
   readonly isRequired: (file: string) => boolean;
+  /** The time for each test of a file, including its subtests. */
+  readonly timeoutMsOf: (file: string) => number;
   readonly print: (text: string) => void;
 }
 
@@ -58,31 +63,74 @@ const takeReapedSeconds = (): number => {
   return reapedSeconds - before;
 };
 
+/** Also kills the nodes that a test has started, which have process groups of their own. */
+const killWithDescendants = (child: ChildProcess): void => {
+  const isRunning = child.exitCode === null && child.signalCode === null;
+  for (const pid of isRunning && child.pid !== undefined ? processTreeOf(child.pid) : []) {
+    try {
+      process.kill(pid, 'SIGKILL');
+    } catch {
+      // It has exited since it was listed.
+    }
+  }
+  // An orphan may still have the other ends, and `close` would wait for it.
+  for (const stream of child.stdio) stream?.destroy();
+};
+
+/**
+ * Node.js fails a test that waits too long, but cannot interrupt a loop, and does not exit while a
+ * test's socket or timer is left. So a file is killed once no test has started for the timeout and
+ * a fifth more, in which a test that timed out can clean up. Resolves to the reason, if it was.
+ */
+const waitOrKill = async (child: ChildProcess, timeoutMs: number): Promise<string | undefined> => {
+  let position = 'before its first test';
+  let reason: string | undefined;
+  using watchdog = setTimeout(() => {
+    reason = `✖ killed, because the file hung ${position}\n`;
+    killWithDescendants(child);
+  }, 1.2 * timeoutMs);
+  createInterface(child.stdio[3] as Readable).on('line', (name) => {
+    position = `in or after the test ${name}`;
+    watchdog.refresh();
+  });
+  await once(child, 'close');
+  return reason;
+};
+
 /** Prints the output when the file has ended or, if it is the only one, as it comes. */
 const runFile = async (file: string, options: RunOptions): Promise<FileResult> => {
   const { files, nodeOptions, directory, environment, print } = options;
   const startSeconds = nowSeconds();
-  const child = spawn(process.execPath, [...nodeOptions, '--test-reporter=spec', file], {
+  const timeoutMs = options.timeoutMsOf(file);
+  const ownOptions = [
+    '--test-reporter=spec',
+    `--test-timeout=${timeoutMs}`,
+    `--import=${import.meta.resolve('./announce-tests.mjs')}`,
+  ];
+  const child = spawn(process.execPath, [...ownOptions, ...nodeOptions, file], {
     cwd: directory,
     env: { ...environment, NODE_TEST_CONTEXT: undefined },
-    stdio: ['ignore', 'pipe', 'pipe'],
+    stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
   });
   let output = '';
+  const addOutput = (text: string): void => {
+    output += text;
+    if (files.length === 1) print(text);
+  };
   for (const stream of [child.stdout, child.stderr]) {
-    stream.setEncoding('utf8').on('data', (text: string) => {
-      output += text;
-      if (files.length === 1) print(text);
-    });
+    stream?.setEncoding('utf8').on('data', addOutput);
   }
   let cpuSeconds = 0;
   child.once('exit', () => {
     cpuSeconds = takeReapedSeconds();
   });
-  await once(child, 'close');
+  const hang = await waitOrKill(child, timeoutMs);
+  if (hang !== undefined) addOutput(hang);
   const count = (name: string): number =>
     Number([...output.matchAll(new RegExp(`ℹ ${name} (\\d+)`, 'g'))].at(-1)?.[1] ?? 0);
   // A process that exits early reports no totals, even if its exit code is 0.
-  const hasSucceeded = child.exitCode === 0 && output.includes('ℹ duration_ms');
+  const hasSucceeded =
+    hang === undefined && child.exitCode === 0 && output.includes('ℹ duration_ms');
   const failed = Math.max(count('fail') + count('cancelled'), hasSucceeded ? 0 : 1);
   const seconds = nowSeconds() - startSeconds;
   if (files.length > 1) {

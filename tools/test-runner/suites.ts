@@ -1,5 +1,7 @@
-// Which test files belong to which suite, and their order. Paths are from the project's root.
+// Which test files belong to which suite, their order and their timeouts. Paths are from the
+// project's root.
 import { hash } from 'node:crypto';
+import { isFullSize } from '#test/full-size.ts';
 
 /** Prefixes of paths below test/ that belong to the long suite, besides *.long.test.ts. */
 const longTests = [
@@ -21,6 +23,15 @@ const longTests = [
 
 export const isLong = (file: string): boolean =>
   file.endsWith('.long.test.ts') || longTests.some((prefix) => file.startsWith(`test/${prefix}`));
+
+/**
+ * How long each test of a file may take. This only has to end a hang, so it is at least ten times
+ * what the slowest test needs: an overloaded machine must not fail a sound one.
+ */
+export const timeoutMinutesOf = (file: string): number => {
+  if (isFullSize) return 300;
+  return isLong(file) ? 30 : 10;
+};
 
 /** The fast suite and the simulator run however long they take. */
 export const isRequired = (file: string): boolean => !isLong(file) || file.startsWith('test/sim/');

@@ -60,7 +60,7 @@ class Clients {
   }
 }
 
-test('an upgrade between SQLite versions', { timeout: 900_000 }, async (t) => {
+test('an upgrade between SQLite versions', async (t) => {
   const { cluster, nodeAt, stop, restart, makeLeader } = await prepareManualCluster(t);
   const { admin } = cluster.file;
   const scratch = join(cluster.directory, '..');

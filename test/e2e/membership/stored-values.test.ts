@@ -83,7 +83,7 @@ class Clients {
   }
 }
 
-test('stored values survive an upgrade of SQLite', { timeout: 900_000 }, async (t) => {
+test('stored values survive an upgrade of SQLite', async (t) => {
   const programs = { older: programWithOlderSqlite(temporaryDirectory(t)), newer: stockadeProgram };
   const nodes = await prepareManualCluster(t, `raft: { electionMs: ${steadyElectionMs} }\n`);
   const { cluster, stop, makeLeader } = nodes;

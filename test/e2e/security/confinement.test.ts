@@ -39,9 +39,7 @@ type User = { readonly uid?: number; readonly gid?: number };
 
 const caBundles = ['/etc/ssl/certs/ca-certificates.crt', '/etc/pki/tls/cert.pem'];
 
-const options = { ...needsCompiler, timeout: 900_000 };
-
-test('a bug in SQLite does not give away the node', options, async (t) => {
+test('a bug in SQLite does not give away the node', needsCompiler, async (t) => {
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE outcomes(attempt, outcome)']);

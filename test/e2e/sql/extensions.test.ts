@@ -34,7 +34,7 @@ const searches = [
   "SELECT rowid, distance FROM near WHERE e MATCH '[1,0,0,1]' AND kind = 1 AND k = 10",
 ];
 
-test('vectors and extensions in a cluster', { timeout: 900_000 }, async (t) => {
+test('vectors and extensions in a cluster', async (t) => {
   const nodes = await prepareManualCluster(t, `raft: { electionMs: ${steadyElectionMs} }\n`);
   const { cluster, nodeAt, pidOf, stop, makeLeader } = nodes;
   const configOf = (at: number): string => nodeAt(at).config;

@@ -3,7 +3,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { idleConnectionMs } from '#http/limits.ts';
 import { withTimeout } from '#io/timers.ts';
+import { keepAliveTimeoutMs } from '#limits.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
+
+/** Gives up long before the keep-alive timeout, which would end a faulty wait by itself. */
+const assertEndsEarly = async (step: Promise<void>): Promise<void> => {
+  assert.notEqual(await withTimeout(step, keepAliveTimeoutMs / 20, 'waiting'), 'waiting');
+};
 
 test('a connection that was idle at shutdown is served one last request', async (context) => {
   const { apiServer, send } = await openTestApiServer(context);
@@ -33,15 +39,14 @@ test('a request left unread while the process was paused is served', async (cont
 test('an API server with only idle connections stops before its grace period ends', async (context) => {
   const { apiServer, send } = await openTestApiServer(context);
   await send('GET', '/readyz');
-  // The grace period exceeds the test timeout.
-  await apiServer.close(1_000_000);
+  await assertEndsEarly(apiServer.close(1_000_000));
 });
 
 test('an API server without clients waits neither for a load balancer nor for its checks', async (context) => {
   const { apiServer, send } = await openTestApiServer(context);
   await send('GET', '/readyz?linger');
-  await apiServer.giveNotice(1_000_000);
-  await apiServer.drain(1_000_000);
+  await assertEndsEarly(apiServer.giveNotice(1_000_000));
+  await assertEndsEarly(apiServer.drain(1_000_000));
 });
 
 for (const query of ['noleader', 'linger']) {

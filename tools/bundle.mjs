@@ -15,7 +15,6 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { root } from './find-node.mjs';
 
 /** @typedef {{ path: string, contents: Uint8Array }} OutputFile */
@@ -150,23 +149,6 @@ const bundleConsole = async (target) => {
 };
 
 /**
- * All of TypeBox as one module, for tools/test-runner/preload.mjs.
- *
- * @param {string} target
- */
-const bundleTypebox = async (target) => {
-  const { build } = await import('esbuild');
-  const { outputFiles } = await build({
-    entryPoints: [fileURLToPath(import.meta.resolve('typebox'))],
-    outfile: join(target, 'typebox.mjs'),
-    bundle: true,
-    format: 'esm',
-    write: false,
-  });
-  for (const file of outputFiles) write(file);
-};
-
-/**
  * Writes all programs and their assets below `target`.
  *
  * @param {string} target
@@ -235,7 +217,7 @@ export const claimBuild = (pid) => {
 export const currentPrograms = async (pid = process.pid) => {
   const { directory, isComplete } = claimBuild(pid);
   if (!isComplete) {
-    await Promise.all([bundlePrograms(directory), bundleTypebox(directory)]);
+    await bundlePrograms(directory);
     writeFileSync(join(directory, 'complete'), '');
   }
   return directory;

@@ -15,6 +15,7 @@ import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join, relative, resolve } from 'node:path';
 import { currentPrograms } from './bundle.mjs';
 import { root } from './find-node.mjs';
+import { bundlePackages } from './test-runner/bundle-packages.ts';
 import { describeRun, runFiles } from './test-runner/run-files.ts';
 import { inOrderOf, isLong, isRequired, timeoutMinutesOf } from './test-runner/suites.ts';
 
@@ -57,14 +58,19 @@ const files =
       );
 if (files.length === 0) refuse(`there are no tests in ${paths.join(', ')}`);
 
+// Only long tests use a registry. With extra CAs, every process that uses TLS would parse them all.
+if (!files.some(isLong)) delete process.env['NODE_EXTRA_CA_CERTS'];
+
 const fromSources = process.env['STOCKADE_TEST_SOURCES'] === '1';
 const commit = spawnSync('git', ['rev-parse', 'HEAD'], { cwd: root, encoding: 'utf8' }).stdout;
+const preload = new URL('./test-runner/preload.mjs', import.meta.url);
+preload.searchParams.set('packages', await bundlePackages());
 const run = await runFiles({
   files: inOrderOf(commit ?? '', files),
   directory: root,
   nodeOptions: [
     '--disable-warning=ExperimentalWarning',
-    `--import=${import.meta.resolve('./test-runner/preload.mjs')}`,
+    `--import=${preload.href}`,
     ...nodeOptions,
   ],
   environment: fromSources

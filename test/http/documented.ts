@@ -71,6 +71,7 @@ const ajv = new Ajv2020({
   meta: false,
   validateSchema: false,
   code: { optimize: false },
+  inlineRefs: false,
   strictNumbers: false,
   strictTypes: false,
   strictTuples: false,
@@ -85,10 +86,11 @@ const pointer = (keys: readonly string[]): string =>
     .map((key) => `/${encodeURIComponent(key.replaceAll('~', '~0').replaceAll('/', '~1'))}`)
     .join('');
 
-const validatorAt = (keys: readonly string[]): ValidateFunction => {
-  const at = `document#${pointer(keys)}`;
-  const validator = validators.get(at) ?? ajv.compile({ $ref: at });
-  validators.set(at, validator);
+/** Compiles each distinct schema once: most routes have the same ones for their errors. */
+const validatorAt = (keys: readonly string[], mediaType: object): ValidateFunction => {
+  const text = JSON.stringify(mediaType);
+  const validator = validators.get(text) ?? ajv.compile({ $ref: `document#${pointer(keys)}` });
+  validators.set(text, validator);
   return validator;
 };
 
@@ -106,7 +108,7 @@ const bodyFault = (
   if (content?.[media] === undefined) return `${summary} with a body of type ${type}`;
   if (media !== 'application/json') return undefined;
   const keys = ['paths', name, method.toLowerCase(), 'responses', String(status), 'content'];
-  const validate = validatorAt([...keys, media, 'schema']);
+  const validate = validatorAt([...keys, media, 'schema'], content[media]);
   if (validate(JSON.parse(text))) return undefined;
   return `${summary}: ${ajv.errorsText(validate.errors)}: ${text.slice(0, 300)}`;
 };

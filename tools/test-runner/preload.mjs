@@ -1,4 +1,5 @@
 // Runs before each test file, and makes its process and that one's children start faster.
+import { readdirSync } from 'node:fs';
 import { enableCompileCache, registerHooks } from 'node:module';
 import { pathToFileURL } from 'node:url';
 
@@ -25,6 +26,21 @@ const ownUrl = (specifier, parent) => {
   return specifier.startsWith('#') ? `${root}src/${specifier.slice(1)}` : undefined;
 };
 
+const packages = new URL(import.meta.url).searchParams.get('packages') ?? '';
+const bundles = readdirSync(packages);
+
+/**
+ * The URL of a package from bundle-packages.ts. Other packages keep the version that they install.
+ *
+ * @param {string} specifier
+ * @param {string | undefined} parent
+ */
+const bundleUrl = (specifier, parent) => {
+  if (!parent?.endsWith('.ts')) return undefined;
+  const file = `${specifier.replaceAll('/', '+')}.mjs`;
+  return bundles.includes(file) ? pathToFileURL(`${packages}/${file}`).href : undefined;
+};
+
 if (programs !== undefined) {
   const build = `${pathToFileURL(programs).href}/`;
   registerHooks({
@@ -32,8 +48,9 @@ if (programs !== undefined) {
       // Node.js would ask the file system about each of a test's thousands of imports.
       const url = ownUrl(specifier, context.parentURL);
       if (url !== undefined) return { url, format: 'module-typescript', shortCircuit: true };
-      // TypeBox has 700 modules, which take longer to load than most test files take to run.
-      return next(specifier === 'typebox' ? `${build}typebox.mjs` : specifier, context);
+      const bundle = bundleUrl(specifier, context.parentURL);
+      if (bundle !== undefined) return { url: bundle, format: 'module', shortCircuit: true };
+      return next(specifier, context);
     },
 
     // A module under test starts its child programs from their bundles, as it does when shipped.

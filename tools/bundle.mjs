@@ -50,8 +50,8 @@ const external = Object.keys(dependencies).filter((name) => !bundled.includes(na
  */
 const rewritePaths = {
   name: 'rewrite-paths',
-  setup: ({ onLoad }) => {
-    onLoad({ filter: /\.ts$/, namespace: 'file' }, ({ path }) => {
+  setup: (build) => {
+    build.onLoad({ filter: /\.ts$/, namespace: 'file' }, ({ path }) => {
       const relativePath = relative(root, path).replace(/\.ts$/, '.js');
       const contents = readFileSync(path, 'utf8')
         .replaceAll('import.meta.url', `new URL(${JSON.stringify(relativePath)}, buildUrl)`)
@@ -69,8 +69,8 @@ const rewritePaths = {
  */
 const inlineLicenses = {
   name: 'inline-licenses',
-  setup: ({ onLoad }) => {
-    onLoad({ filter: /[\\/]http[\\/]licenses\.ts$/ }, async () => {
+  setup: (build) => {
+    build.onLoad({ filter: /[\\/]http[\\/]licenses\.ts$/ }, async () => {
       const { licenseText } = await import('#http/licenses.ts');
       return { contents: `export const licenseText = ${JSON.stringify(licenseText)};` };
     });

@@ -10,7 +10,7 @@ test('the lock file has the pinned runtime and the native packages of each platf
   assert.deepEqual(Object.keys(runtimePackages), Object.keys(pinnedRuntimes));
   for (const [platform, name] of Object.entries(runtimePackages)) {
     const { version, os, cpu, libc } = lockedPackage(name);
-    assert.deepEqual([`${os}-${cpu}`, version], [platform, pinnedRuntimes[platform]]);
+    assert.deepEqual([[os, cpu].join('-'), version], [platform, pinnedRuntimes[platform]]);
     // The package does not declare it. On Alpine, npm would then install a `node` that cannot
     // start, and `npm start` could not say what is wrong.
     if (os === 'linux') assert.deepEqual(libc, ['glibc'], `add "libc" to ${name} in the lock file`);

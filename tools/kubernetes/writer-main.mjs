@@ -5,9 +5,15 @@ import { Agent, request } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { setTimeout } from 'node:timers/promises';
 
+/** @param {string} key */
 const read = (key) => readFileSync(`/stockade/${key}`, 'utf8');
 let lastId = 0;
 
+/**
+ * @param {Agent} agent
+ * @param {number} id
+ * @returns {Promise<string>}
+ */
 const insert = (agent, id) =>
   new Promise((resolve, reject) => {
     const headers = {
@@ -27,6 +33,7 @@ const insert = (agent, id) =>
       .end(JSON.stringify([['INSERT INTO writes VALUES (?)', id]]));
   });
 
+/** @param {Agent} agent */
 const keepWriting = async (agent) => {
   for (;;) {
     const id = ++lastId;

@@ -39,6 +39,8 @@ filters() { grep -oP '^Seccomp_filters:\s\K\d+' "/proc/$1/status"; }
 echo "Debian $(</etc/debian_version), $(uname -srm), $(systemctl --version | grep ^systemd)"
 
 echo 'setting up'
+# An install script of Debian would have created it.
+mkdir /opt
 cd /root/archives
 sha256sum --check stockade-*-linux-arm64.tar.gz.sha256
 tar -xzf stockade-*-linux-arm64.tar.gz -C /opt

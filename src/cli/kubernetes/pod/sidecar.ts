@@ -35,6 +35,8 @@ export const copyOwnFiles = (pod: string, from: string, to: string): void => {
 
 /** Runs until the container is stopped. */
 export const runSidecar = async (pod: string): Promise<void> => {
+  // Any other status would make each pod that is deleted count as failed.
+  process.on('SIGTERM', () => process.exit(0));
   const copy = (): boolean => {
     copyOwnFiles(pod, paths.secrets, paths.certs);
     return false;

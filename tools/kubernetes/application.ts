@@ -29,6 +29,8 @@ const writerPod = (image: string) => ({
         command: ['/opt/stockade/runtime/bin/node', '--input-type=module', '--eval'],
         args: [readFileSync(new URL('writer-main.mjs', import.meta.url), 'utf8')],
         securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } },
+        // Without a request, a busy machine would starve it until its connections time out.
+        resources: { requests: { cpu: '250m' } },
         volumeMounts: [{ name: 'stockade', mountPath: '/stockade' }],
       },
     ],

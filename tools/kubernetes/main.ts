@@ -18,11 +18,12 @@ const command = new Command('npm run test:kubernetes --')
     '--store <DIR>',
     "for lose-all: the guide's backups.yaml and store.env; the test leaves objects below their prefix",
   )
+  .option('--values <FILE>', 'further values for the install, such as a storage class')
   .option('--only <NAMES>', 'the scenarios to run', splitList, Object.keys(scenarios))
   .option('--keep', 'keep the namespace after a failure')
   .showHelpAfterError()
   .parse();
-const { kubeconfig, image, store, only, keep } = command.opts();
+const { kubeconfig, image, store, values, only, keep } = command.opts();
 const chosen = only.map((name) => ({
   name,
   ...(scenarios[name] ?? command.error(`there is no scenario ${name}`)),
@@ -33,20 +34,21 @@ const [, REPOSITORY = '', TAG = ''] =
 
 const namespace = `stockade-test-${randomBytes(3).toString('hex')}`;
 const operator = new Operator({ REPOSITORY, TAG, GIVEN_KUBECONFIG: resolve(kubeconfig) });
+operator.environment['VALUES'] = values && resolve(values);
 
 /** With a prefix of its own, or the release would continue the data of an earlier run. */
 const copyStoreFiles = (from: string): void => {
-  const values = parseYaml(readFileSync(join(from, 'backups.yaml'), 'utf8')) as {
+  const file = parseYaml(readFileSync(join(from, 'backups.yaml'), 'utf8')) as {
     backups: { store: { prefix?: string } };
   };
-  values.backups.store.prefix = posix.join(values.backups.store.prefix ?? '', namespace);
-  writeFileSync(join(operator.directory, 'backups.yaml'), JSON.stringify(values));
+  file.backups.store.prefix = posix.join(file.backups.store.prefix ?? '', namespace);
+  writeFileSync(join(operator.directory, 'backups.yaml'), JSON.stringify(file));
   copyFileSync(join(from, 'store.env'), join(operator.directory, 'store.env'));
 };
 
 const runScenarios = async (): Promise<void> => {
   const application = new Application(operator);
-  await operator.follow('install');
+  await operator.install();
   await waitForHealth(operator);
   await application.start(image);
   say(`ok install: ${await application.verify(false)}`);

@@ -79,6 +79,12 @@ export class Operator {
     return this.run(commandsOf(name));
   }
 
+  /** Installs as the guide does, with the file in the variable `VALUES` if there is one. */
+  install(): Promise<string> {
+    const option = this.environment['VALUES'] === undefined ? '' : ' --values "$VALUES"';
+    return this.run(commandsOf('install') + option);
+  }
+
   /** Runs commands that do not end by themselves, until the result is disposed. */
   start(commands: string): Disposable {
     const child = spawn('bash', ['-c', prelude + commands], {

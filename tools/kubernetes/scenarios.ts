@@ -173,7 +173,7 @@ const reinstall = async (operator: Operator): Promise<void> => {
     "kubectl get secrets stockade-{authority,admin,app} -o jsonpath='{..data}' | cksum";
   const before = await operator.read(digest);
   await operator.follow('uninstall');
-  await operator.follow('install');
+  await operator.install();
   assert.equal(await operator.read(digest), before);
 };
 

@@ -20,7 +20,7 @@ resources:
   limits: { memory: 2Gi }
 # Of the sidecar and the jobs.
 toolResources:
-  requests: { cpu: 10m, memory: 80Mi }
+  requests: { cpu: 50m, memory: 80Mi }
   limits: { memory: 256Mi }
 
 # Kubernetes refuses to change these in an upgrade. Enlarge the PersistentVolumeClaims themselves.

@@ -1,7 +1,7 @@
 // The pod that writes during all scenarios, and the check that its acknowledged writes exist.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import { type Operator, waitUntil } from './operator.ts';
+import { type Operator, say, waitUntil } from './operator.ts';
 
 interface Write {
   readonly id: number;
@@ -39,6 +39,8 @@ const writerPod = (image: string) => ({
 });
 
 export class Application {
+  /** They fail the run at its end, because the cluster is still fit for the other scenarios. */
+  readonly unexpectedFailures: Write[] = [];
   readonly #operator: Operator;
   /** The IDs of the writes that a disaster was allowed to lose. */
   readonly #mayBeLost = new Set<number>();
@@ -82,7 +84,10 @@ export class Application {
     const recent = writes.slice(this.#checkedCount);
     this.#checkedCount = writes.length;
     const failed = recent.filter(({ error }) => error !== undefined);
-    if (!mayFail) assert.deepEqual(failed, []);
+    if (!mayFail && failed.length > 0) {
+      this.unexpectedFailures.push(...failed);
+      say(`  NO REQUEST SHOULD HAVE FAILED: ${JSON.stringify(failed)}`);
+    }
     return `${recent.length} writes, ${failed.length} failed, ${recent.filter(isLost).length} lost`;
   }
 

@@ -51,13 +51,14 @@ const runScenarios = async (): Promise<void> => {
   await operator.install();
   await waitForHealth(operator);
   await application.start(image);
-  say(`ok install: ${await application.verify(false)}`);
+  say(`finished install: ${await application.verify(false)}`);
   for (const [index, { name, run, mayFail }] of chosen.entries()) {
     say(`${name} (${index + 1} of ${chosen.length})`);
     await run(operator, application);
     await waitForHealth(operator);
-    say(`ok ${name}: ${await application.verify(mayFail)}`);
+    say(`finished ${name}: ${await application.verify(mayFail)}`);
   }
+  assert.deepEqual(application.unexpectedFailures, []);
   await operator.follow('uninstall');
   await operator.follow('purge');
   assert.doesNotMatch(

@@ -9,7 +9,7 @@ import { splitList } from '#command-line/parsers.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 import { Application } from './application.ts';
 import { Operator, say } from './operator.ts';
-import { scenarios, waitForHealth } from './scenarios.ts';
+import { scenarios, undoMistake, waitForHealth } from './scenarios.ts';
 
 const command = new Command('npm run test:kubernetes --')
   .requiredOption('--kubeconfig <FILE>', 'the cluster, which must provide volumes')
@@ -58,6 +58,7 @@ const runScenarios = async (): Promise<void> => {
     await waitForHealth(operator);
     say(`finished ${name}: ${await application.verify(mayFail)}`);
   }
+  if (only.includes('lose-all')) await undoMistake(operator);
   assert.deepEqual(application.unexpectedFailures, []);
   await operator.follow('uninstall');
   await operator.follow('purge');

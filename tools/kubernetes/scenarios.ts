@@ -190,6 +190,20 @@ const replaceCas = async (operator: Operator): Promise<void> => {
   }
 };
 
+/** Needs the store of `lose-all`. It also undoes the application's writes, so it must run last. */
+export const undoMistake = async (operator: Operator): Promise<void> => {
+  const runSql = (sql: string) => operator.run(commandsOf('query').replace('SELECT 6 * 7', sql));
+  await runSql('CREATE TABLE precious AS SELECT 1234 AS value');
+  await runSql('DROP TABLE precious');
+  await waitUntil('the archive has the mistake', async () => {
+    const history = await operator.read(commandsOf('history'));
+    operator.environment['INDEX'] =
+      /^ *(\d+) .*precious/m.exec(history)?.[1] ?? assert.fail(history);
+  });
+  await operator.follow('restore');
+  assert.match(await runSql('SELECT value FROM precious'), /1234/);
+};
+
 export const scenarios: Readonly<Record<string, Scenario>> = {
   access: { mayFail: false, run: access },
   restart: { mayFail: false, run: (operator) => operator.follow('restart') },

@@ -65,6 +65,17 @@ test('certificates are renewed when due, also after they have expired, and the C
   await assert.rejects(issue(t, secrets), { code: 'safety_check' });
 });
 
+test('new CAs certify none of the old keys', async (t) => {
+  const [secrets, other] = [new MemorySecrets(), new MemorySecrets()];
+  for (const one of [secrets, other]) await issue(t, one);
+  const first = new MemorySecrets(secrets);
+  secrets.set('db-authority', other.get('db-authority') ?? assert.fail());
+  await issue(t, secrets);
+  for (const name of ['db-https', 'db-0-peer']) {
+    assert.notEqual(secrets.text(name, 'tls.key'), first.text(name, 'tls.key'));
+  }
+});
+
 test('the HTTPS certificate names the Service, localhost and pods that were added', async (t) => {
   const secrets = new MemorySecrets();
   await issue(t, secrets, { namespace: '2027' });
@@ -115,7 +126,7 @@ test("a job changes only the chart's users, and never replaces a password", asyn
   assert.deepEqual(secrets, first);
 
   const own = ['admin', 'ada'].map((username) => ({ username, password: null, perms: ['all'] }));
-  await secrets.write('db-auth', { 'auth.json': JSON.stringify([...own, stored()[1]]) });
+  await secrets.write('db-auth', { 'auth.json': JSON.stringify(own) });
   await run({});
   assert.deepEqual(stored(), own);
   await assert.rejects(run({ ada: { perms: [] } }), { code: 'safety_check' });
@@ -126,6 +137,30 @@ test("a job changes only the chart's users, and never replaces a password", asyn
   await secrets.write('db-admin', { password: 'chosen by the operator' });
   await run({});
   assert.match(stored()[0]?.password ?? '', /^\$2/);
+});
+
+test('a dropped user may do nothing, and a rollback makes its token work again', async () => {
+  const secrets = new MemorySecrets();
+  const run = (users: Release['users'], days = 0) =>
+    updateUsers({ ...release, users }, secrets, 'CA', Date.now() + days * dayMs);
+  const findApp = () =>
+    parseUsers(secrets.text('db-auth', 'auth.json')).find(({ username }) => username === 'app');
+  const users = { app: { perms: ['query'], tables: { read: ['item'], write: [] } } };
+  await run(users);
+  const first = new MemorySecrets(secrets);
+  await run({});
+  assert.deepEqual(findApp()?.perms, []);
+  await run(users);
+  assert.deepEqual(secrets, first);
+  await run({}, 367);
+  assert.equal(findApp(), undefined);
+});
+
+test('a token is not added to a Secret with another purpose', async () => {
+  const credentials = { AWS_SECRET_ACCESS_KEY: 'secret' };
+  const secrets = new MemorySecrets([['db-app', credentials]]);
+  await assert.rejects(updateUsers(release, secrets, 'CA', Date.now()), { code: 'safety_check' });
+  assert.deepEqual(secrets.get('db-app'), credentials);
 });
 
 test('a release must keep the pod of each member or, if the cluster is down, of each volume', async () => {

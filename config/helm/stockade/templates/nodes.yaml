@@ -128,8 +128,9 @@ spec:
           emptyDir: { medium: Memory, sizeLimit: 4Mi }
         - name: certs
           emptyDir: { medium: Memory, sizeLimit: 4Mi }
+        # A restore builds the whole database here, and exceeding a sizeLimit would evict the pod.
         - name: tmp
-          emptyDir: { sizeLimit: 1Gi }
+          emptyDir: {}
         - name: secrets
           projected:
             defaultMode: 288

@@ -70,9 +70,10 @@ export const issueCertificates = async (
     const old = await secrets.read(secret);
     const [current] = parseCertificates(old?.['tls.crt'] ?? '');
     const trust = { 'ca.crt': authority.trust(ca) };
+    const isFromCurrentCa =
+      current !== undefined && authority.issuerOf(ca, current) === authority.state(ca).issuing;
     const isUpToDate =
-      current !== undefined &&
-      authority.issuerOf(ca, current) === authority.state(ca).issuing &&
+      isFromCurrentCa &&
       altNamesOf(current).hosts.join() === hosts.join() &&
       !isRenewalDue(current.validToDate.getTime() - Date.now(), lifetimeMs);
     if (isUpToDate) {
@@ -80,7 +81,9 @@ export const issueCertificates = async (
       continue;
     }
     // A node keeps its key, as in `stockade-certs renew`: it can prove only so many changes.
-    const key = (holder.kind === 'node' && old?.['tls.key']) || newPrivateKey();
+    // But CAs are replaced after a leak, so a new one must not certify a key that may be stolen.
+    const keepsKey = holder.kind === 'node' && isFromCurrentCa;
+    const key = (keepsKey && old?.['tls.key']) || newPrivateKey();
     const days = lifetimeMs / dayMs;
     const certificate = authority.issue(holder, createPublicKey(key), { hosts, days });
     await secrets.write(secret, { ...trust, 'tls.crt': certificate, 'tls.key': key });

@@ -23,9 +23,13 @@ interface Account {
 
 const hasChartToken = ({ tokens = [] }: UserEntry): boolean => tokens.some(isChartToken);
 
+const hasValidChartToken = ({ tokens = [] }: UserEntry, nowMs: number): boolean =>
+  tokens.some((token) => isChartToken(token) && Date.parse(token.expires) > nowMs);
+
 /**
  * @param ca what clients must trust, as PEM
- * @throws CodedError `auth_file_invalid`, or `safety_check` if a name belongs to another user
+ * @throws CodedError `auth_file_invalid`, or `safety_check` if a user or a Secret of the same name
+ *   is not the chart's
  */
 export const updateUsers = async (
   release: Release,
@@ -52,7 +56,11 @@ export const updateUsers = async (
   }
 
   for (const [name, user] of users) {
-    if (hasChartToken(user) && !Object.hasOwn(release.users, name)) users.delete(name);
+    if (!hasChartToken(user) || Object.hasOwn(release.users, name)) continue;
+    // The values no longer have this user. It loses its permissions but keeps its tokens until they
+    // expire, or applications would stay locked out after the rollback of a mistaken upgrade.
+    if (hasValidChartToken(user, nowMs)) users.set(name, { ...user, perms: [] });
+    else users.delete(name);
   }
   for (const { user } of accounts) users.set(user.username, user);
   await secrets.write(secretOf('auth'), { 'auth.json': formatUsers([...users.values()]) });
@@ -92,6 +100,11 @@ const tokenAccount = (
     throw new CodedError('safety_check', `the auth file has a user ${username} of your own`, {
       hint: `The chart would replace its permissions. Rename it, or set the value users.${username} to null.`,
     });
+  }
+  // An application that mounts the Secret would get the rest of it, such as a store's credentials.
+  if (secret !== undefined && secret['username'] !== username) {
+    const message = `the Secret ${release.name}-${username} exists, and does not belong to the user ${username}`;
+    throw new CodedError('safety_check', message, { hint: 'Choose another name for the user.' });
   }
   const { entries, texts } = renewTokens(
     { entries: old?.tokens ?? [], texts: secret ?? {} },

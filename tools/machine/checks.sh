@@ -20,9 +20,17 @@ expect() {
 }
 
 # api PATH [CURL_OPTION...]: logs in with the certificate, because emulated bcrypt is slow.
+# On a busy host, an emulated handshake can exceed the node's time limit. curl then exits with 35
+# before it has sent the request, so another attempt repeats no write.
 api() {
-  curl --silent --show-error --cacert $node/certs/client-ca.crt \
-    --cert $node/admin.crt --key $node/admin.key "https://n1.example.com:4001$1" "${@:2}"
+  local status
+  for _ in {1..5}; do
+    curl --silent --show-error --cacert $node/certs/client-ca.crt \
+      --cert $node/admin.crt --key $node/admin.key "https://n1.example.com:4001$1" "${@:2}" && return
+    status=$?
+    ((status == 35)) || break
+  done
+  return $status
 }
 
 # sql PATH STATEMENT

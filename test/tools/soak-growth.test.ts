@@ -1,4 +1,4 @@
-// The samples are those of an hour of `npm run soak -- --samples FILE`.
+// The samples are from samples.json of an hour of `npm run soak -- --keep`.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';

@@ -41,7 +41,6 @@ const { values } = parseArgs({
     seed: { type: 'string', default: '1' },
     clients: { type: 'string', default: '2' },
     fault: { type: 'string', default: '' },
-    samples: { type: 'string' },
     keep: { type: 'boolean', default: false },
   },
 });
@@ -140,7 +139,8 @@ const soak = async (nodes: Nodes): Promise<void> => {
   const sampling = setInterval(() => {
     certificates.add(readFileSync(join(nodes.directoryOf(0), 'certs', 'peer.crt'), 'utf8'));
     void sampler.poll();
-    if (values.samples !== undefined) writeFileSync(values.samples, JSON.stringify(sampler.series));
+    // Only the whole series tells a leak from a late warm-up.
+    writeFileSync(join(directory, 'samples.json'), JSON.stringify(sampler.series));
   }, sampleIntervalMs);
   cleanUp.use(sampling);
   const loadStartMs = performance.now();

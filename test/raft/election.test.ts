@@ -253,16 +253,25 @@ test('3.4 a candidate follows the leader of its term and ignores a second one', 
   assert.deepEqual(node.member.alarms, [{ kind: 'second-leader', node: c, term: term(2) }]);
 });
 
+/** Returns the number of ticks. It is bounded because a timeout cannot interrupt a loop. */
+const tickUntil = (isDone: () => boolean, tick: () => void): number => {
+  let ticks = 0;
+  for (; !isDone(); ticks += 1) {
+    assert.ok(ticks < 10_000, 'the awaited change of role never comes');
+    tick();
+  }
+  return ticks;
+};
+
 test('3.4 each timeout is random, between one and two election timeouts', () => {
   const timeouts: number[] = [];
   const node = createLoneNode(contentsWith(['a', 'b', 'c']), { electionTicks: 7 });
   for (let count = 0; count < 30; count += 1) {
     node.receive(heartbeatMessage(2 + count));
-    let ticks = 0;
-    while (node.raft.softState.role === 'follower') {
-      node.cluster.tick('a');
-      ticks += 1;
-    }
+    const ticks = tickUntil(
+      () => node.raft.softState.role !== 'follower',
+      () => node.cluster.tick('a'),
+    );
     timeouts.push(ticks);
   }
   assert.equal(Math.min(...timeouts), 7);
@@ -288,11 +297,16 @@ test('with default settings a failed leader is replaced within two seconds', () 
     const dead = leaderOf(names) ?? '';
     const survivors = names.filter((name) => name !== dead);
     cluster.isolate(dead);
-    let ticks = 0;
-    for (; leaderOf(survivors) === undefined; ticks += 1) tickAll(survivors);
+    const ticks = tickUntil(
+      () => leaderOf(survivors) !== undefined,
+      () => tickAll(survivors),
+    );
     failoverMs.push(ticks * tickMs);
     cluster.heal();
-    while (cluster.member(dead).node.raft.softState.role === 'leader') tickAll(names);
+    tickUntil(
+      () => leaderOf([dead]) === undefined,
+      () => tickAll(names),
+    );
   }
   // Split votes occasionally need further rounds.
   assert.ok(failoverMs.filter((ms) => ms < 2000).length > 95, failoverMs.join(' '));

@@ -53,6 +53,7 @@ for (const [name, terms] of [
       const entries = entriesOf(prev + 1, ...leaderTerms.slice(prev - 1));
       const [reply] = node.receive(appendMessage({ term: 8, prev: [prev, prevTerm], entries }));
       responses += 1;
+      assert.ok(responses <= 4, 'the hints must skip whole terms');
       assert.ok(reply?.kind === 'append-reply');
       if (reply.accepted) break;
       // Back off as the leader would, to its last entry that the hint allows.
@@ -62,7 +63,6 @@ for (const [name, terms] of [
       );
     }
     assert.deepEqual(termsOf(node), [1, ...leaderTerms]);
-    assert.ok(responses <= 4, `${responses} responses`);
   });
 }
 

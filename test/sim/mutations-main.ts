@@ -35,6 +35,7 @@ const checkTimeoutMs = 900_000;
 
 const testsIn = (...files: readonly string[]): Check => ({
   parameters: [
+    `--import=${import.meta.resolve('./mutations/report-promptly.ts')}`,
     '--test',
     '--test-isolation=none',
     '--test-reporter=tap',

@@ -31,8 +31,6 @@ export const initialCounters: StreamCounters = { rowid: '0', changes: '0', total
  * would keep the stream's present value in the schema for good.
  */
 const dataVerbs = new Set(['SELECT', 'VALUES', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
-/** CREATE TABLE ... AS is the exception: it stores the results of its calls, and not their text. */
-const tableFromQuery = /^CREATE\s+(?:TEMP(?:ORARY)?\s+)?TABLE\s[^(]*?\bAS\b/i;
 const mentionsCounter = /last_insert_rowid|changes/i;
 /** Matches what `replacementOf` returns. The original call is in group 1 or 2. */
 const replacedCall =
@@ -67,7 +65,7 @@ export function* withCounters(
     }
     return joinStatements(replaced).text;
   }
-  if (!dataVerbs.has(firstKeyword(sql)) && !tableFromQuery.test(text)) return text;
+  if (!dataVerbs.has(firstKeyword(sql)) && !createsTableFromQuery(text)) return text;
   // The pieces are joined at each pause. Kept until the end, a million would take 200 MB.
   const slices: string[] = [];
   const pieces: string[] = [];
@@ -89,6 +87,20 @@ export function* withCounters(
   }
   return [...slices, ...pieces, text.slice(copiedLength)].join('');
 }
+
+/** As in `CREATE TEMP TABLE IF NOT EXISTS temp.name AS`. */
+const tableHeadTokensMax = 10;
+
+/** Unlike other DDL, CREATE TABLE ... AS stores the results of its calls, and not their text. */
+const createsTableFromQuery = (text: string): boolean => {
+  const keywords: string[] = [];
+  for (const token of tokensIn(text).take(tableHeadTokensMax)) {
+    // In a list of columns, AS defines a generated column.
+    if (token.kind === 'open') break;
+    keywords.push(keywordOf(text, token));
+  }
+  return keywords[0] === 'CREATE' && keywords.includes('TABLE') && keywords.includes('AS');
+};
 
 /** A connection's counters start at 0, so they are right as long as the stream's are 0 too. */
 const needsReplacement = (

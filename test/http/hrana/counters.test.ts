@@ -1,9 +1,30 @@
-// The cost of writing a stream's counters into its SQL. hrana.test.ts checks their values.
+// Where a stream's counters are written into its SQL, and the cost. hrana.test.ts checks the values.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { initialCounters, withCounters } from '#http/hrana/counters.ts';
 import { collectGarbage } from '#io/garbage-collector.ts';
 import { atOnce } from '#protocol/sliced.ts';
+
+test("a stream's rowid reaches the rows of a new table, but never the schema", () => {
+  const counters = { ...initialCounters, rowid: '8' };
+  const isReplaced = (text: string): boolean =>
+    atOnce(withCounters({ kind: 'write', text }, counters, 'stream')) !== text;
+  for (const text of [
+    'CREATE TABLE t /* same as u */ (a DEFAULT (last_insert_rowid()))',
+    'CREATE TABLE "known as" (a DEFAULT (last_insert_rowid()))',
+    'CREATE TABLE t (a AS (1), b DEFAULT (last_insert_rowid()))',
+    'CREATE VIEW "table" AS SELECT last_insert_rowid()',
+  ]) {
+    assert.equal(isReplaced(text), false, text);
+  }
+  for (const text of [
+    'create temp table if not exists temp.t as select last_insert_rowid()',
+    'CREATE TABLE "t (copy)" AS SELECT last_insert_rowid()',
+    'CREATE /* a copy */ TABLE"t"AS SELECT last_insert_rowid()',
+  ]) {
+    assert.equal(isReplaced(text), true, text);
+  }
+});
 
 test('DOS-12 a text with many counters takes little more memory than its characters', () => {
   const calls = 100_000;

@@ -8,7 +8,7 @@ import { Command, Option } from '@commander-js/extra-typings';
 import { processEnvironment, targetVariable } from '#config/process-environment.ts';
 import { CodedError } from '#errors.ts';
 import { followLink, systemErrorCode, systemFiles } from '#io/file-system.ts';
-import { type AdminClient, isNodeRunning, withLocalNode } from './cluster/admin-client.ts';
+import { type AdminClient, chooseLocalNode, withLocalNode } from './cluster/admin-client.ts';
 import { nodeDirectory, resolveDataDirectory } from './cluster/node-directory.ts';
 
 /** Where `init` and `join` create a node, and where `up` creates a cluster. */
@@ -131,13 +131,11 @@ export const dataDirectoriesOf = async (target: Target): Promise<readonly string
   return [readNodeConfig(target.configFile).node.data];
 };
 
-/** The data directory of the target. Of several nodes, the first that runs stands for all. */
+/** The data directory of the target. Of several nodes, one stands for all. */
 export const dataDirectoryOf = async (target: Target): Promise<string> => {
   const directories = await dataDirectoriesOf(target);
-  for (const directory of directories) {
-    if (directories.length === 1 || (await isNodeRunning(directory))) return directory;
-  }
-  return resolveDataDirectory(target.nodes[0]);
+  const chosen = await chooseLocalNode(directories.map((data) => ({ data })));
+  return chosen?.data ?? resolveDataDirectory(target.nodes[0]);
 };
 
 /** Calls the target through its admin socket. @throws CodedError as `withLocalNode` */

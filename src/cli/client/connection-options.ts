@@ -3,6 +3,7 @@
 
 import { join, resolve } from 'node:path';
 import * as Type from 'typebox';
+import { chooseLocalNode } from '#cli/cluster/admin-client.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import {
   defaultDirectories,
@@ -16,7 +17,6 @@ import { canPrompt, promptForSecrets, readSecretFile } from '#cli/users/secret-i
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { isProcessAlive } from '#io/proc.ts';
 import { parseYaml } from '#io/yaml-text.ts';
 import { parseMessage } from '#json/schema.ts';
 
@@ -58,7 +58,7 @@ const exists = (path: string): boolean => systemFiles.status(path) !== undefined
 const clusterFile = Type.Object({
   ca: Type.String(),
   admin: Type.Object({ user: Type.String(), passwordFile: Type.String() }),
-  nodes: Type.Array(Type.Object({ url: Type.String(), pid: Type.Optional(Type.Unknown()) }), {
+  nodes: Type.Array(Type.Object({ url: Type.String(), data: Type.Optional(Type.String()) }), {
     minItems: 1,
   }),
 });
@@ -72,7 +72,7 @@ const tryReadClusterFile = (path: string): Type.Static<typeof clusterFile> | und
   }
 };
 
-const readClusterFile = (path: string): ServerDefaults => {
+const readClusterFile = async (path: string): Promise<ServerDefaults> => {
   const file = tryReadClusterFile(path);
   if (file === undefined) {
     throw new CodedError('usage', `${path} is not a valid cluster.json`, {
@@ -80,9 +80,11 @@ const readClusterFile = (path: string): ServerDefaults => {
     });
   }
   const { ca, admin, nodes } = file;
-  const running = nodes.find(({ pid }) => typeof pid === 'number' && isProcessAlive(pid));
+  const localNodes = nodes.flatMap(({ url, data }) => (data === undefined ? [] : { url, data }));
+  // Another user may have a copy of this file, and needs no admin socket to use the API.
+  const chosen = await chooseLocalNode(localNodes).catch(() => undefined);
   return {
-    url: (running ?? nodes[0])?.url ?? '',
+    url: (chosen ?? nodes[0])?.url ?? '',
     ca,
     user: admin.user,
     passwordFile: admin.passwordFile,
@@ -116,7 +118,7 @@ const localClusterAdmin = (path: string, url: string) => {
   return file?.nodes.some((node) => node.url === url) ? file.admin : { user: '', passwordFile: '' };
 };
 
-const resolveTarget = (named: string | undefined): ServerDefaults => {
+const resolveTarget = async (named: string | undefined): Promise<ServerDefaults> => {
   if (named === undefined) {
     throw new CodedError('usage', 'no server was specified, and none was found in this directory', {
       hint: 'Give --data DIR, or --server https://host:port --ca FILE --user NAME, or run stockade up.',
@@ -190,7 +192,7 @@ const credentialsHintOf = (
 
 /** @throws CodedError `usage`, `file_permissions` */
 export const resolveConnection = async (options: ConnectionOptions): Promise<ServerConnection> => {
-  const defaults = resolveTarget(findServer(options));
+  const defaults = await resolveTarget(findServer(options));
   const url = new URL(defaults.url);
   const loopback = ['127.0.0.1', 'localhost', '[::1]'].includes(url.hostname);
   if (url.protocol !== 'https:' && !loopback) {

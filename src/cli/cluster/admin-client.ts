@@ -87,3 +87,32 @@ export const isNodeRunning = async (dataDirectory: string): Promise<boolean> => 
   using client = await unlessStopped(openAdminClient(dataDirectory));
   return client !== undefined;
 };
+
+/** A frozen node accepts the connection, but never responds. */
+const probeTimeoutMs = 5000;
+
+/** A node answers calls only once its API servers listen. */
+const hasNodeStarted = async (dataDirectory: string): Promise<boolean> => {
+  using client = await unlessStopped(openAdminClient(dataDirectory));
+  if (client === undefined) return false;
+  using _timeout = setTimeout(() => client.close(), probeTimeoutMs);
+  return (await unlessStopped(client.node.status())) !== undefined;
+};
+
+/**
+ * The node that stands for a cluster on this machine: the first that has finished starting, or else
+ * the first that runs, which can say what it waits for. `up` restarts a killed node at once, so
+ * asking any node that runs would make one failure look like an outage.
+ *
+ * @returns undefined if there are several nodes, and none runs
+ * @throws CodedError `file_permissions`
+ */
+export const chooseLocalNode = async <Node extends { readonly data: string }>(
+  nodes: readonly Node[],
+): Promise<Node | undefined> => {
+  if (nodes.length === 1) return nodes[0];
+  for (const isSuitable of [hasNodeStarted, isNodeRunning]) {
+    for (const node of nodes) if (await isSuitable(node.data)) return node;
+  }
+  return undefined;
+};

@@ -3,7 +3,10 @@ import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { readNodeConfig } from '#cli/node-config.ts';
 import { bootstrapFileName } from '#data-directory/identity-file.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { openStartingSocket } from '#server/admin/starting-socket.ts';
 import { prepareNode } from '#test/e2e/lifecycle/prepared-node.ts';
 import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
@@ -87,6 +90,27 @@ test('the earlier default of each command still wins, unless the variable is set
   assert.match((await stockade(['status'], project)).stderr, /stockade\/data is not running/);
   await succeed(['shell', 'SELECT 1'], project);
   await succeed(['status'], project, { STOCKADE_DATA: 'stockade-data' });
+});
+
+test('while the first node of a cluster starts, commands ask another', async (t) => {
+  const three = await Cluster.startSteady();
+  t.after(() => three.remove());
+  const first = three.file.nodes[0] ?? assert.fail();
+  // The node will wait for this address to exist, and so stay in its start.
+  const config = join(three.directory, 'n1', 'node.yaml');
+  const text = readFileSync(config, 'utf8').replaceAll("listen: '127.0.0.1", "listen: '192.0.2.1");
+  assert.match(text, /192\.0\.2\.1/);
+  writeFileSync(config, text);
+  await three.transferTo(1);
+  process.kill(first.pid, 'SIGKILL');
+  await eventually('up has started the node again', () =>
+    Promise.resolve((three.file.nodes[0]?.pid ?? first.pid) !== first.pid),
+  );
+  // The node would open this socket next, but keep it for too short a time to test.
+  await using _starting = await openStartingSocket(readNodeConfig(config).node, systemFiles);
+  assert.match((await stockade(['nodes', '--data', config])).stderr, /not finished starting/);
+  assert.equal(await succeed(['shell', 'SELECT 7', '--data', three.directory], '/'), '7\n');
+  assert.match(await succeed(['nodes', '--data', three.directory], '/'), /n2.*leader/);
 });
 
 test('a node that waits for its bootstrap says so', async (t) => {

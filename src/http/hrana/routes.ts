@@ -106,8 +106,8 @@ const streamExpired = new Failure(
 
 /**
  * Serves `/v1`, `/v2`, `/v3` and `/db/pipeline`. From version 2 on, the error of a statement is
- * part of a response with status 200. A request that fails as a whole gets an error status and `{
- * message, code, error }`, such as 400 and STREAM_EXPIRED for a baton that is not valid.
+ * part of a response with status 200. A request that fails as a whole gets an error status and
+ * `{ message, code, error }`, such as 400 and STREAM_EXPIRED for a baton that is not valid.
  */
 export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.setErrorHandler(async (error, _request, reply) => {

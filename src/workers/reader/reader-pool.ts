@@ -1,6 +1,7 @@
 // The reader processes of an API server. The pool sends them jobs as reader-scheduler.ts decides.
-// SQLite cannot be interrupted, so a job that exceeds a limit is stopped by killing its reader. The
-// other jobs of that reader then run again elsewhere, which is safe because no job changes data.
+// better-sqlite3 cannot interrupt a statement, so a job that exceeds a limit is stopped by killing
+// its reader. The other jobs of that reader then run again elsewhere, which is safe because no job
+// changes data.
 //
 // One timer checks all deadlines and cancellations, so a read needs no timer of its own.
 

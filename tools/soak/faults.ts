@@ -6,6 +6,7 @@ import { rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setTimeout as pause } from 'node:timers/promises';
+import { systemErrorCode } from '#io/file-system.ts';
 import type { Namespaces } from './network.ts';
 import type { Nodes } from './nodes.ts';
 import type { RandomInteger } from './seeded-random.ts';
@@ -88,22 +89,30 @@ const killChildProcess = async (context: FaultContext): Promise<string> => {
   return `${role} of ${nodeName(index)}`;
 };
 
+/**
+ * A leader that is deposed during the pause kills its writer, to stop the write that was running.
+ * So a pause can end a process, and takes its node from `randomVictim`.
+ */
 const pauseProcess = async (pid: number, ms: number): Promise<void> => {
   if (pid === 0) return;
   process.kill(pid, 'SIGSTOP');
   await pause(ms);
-  process.kill(pid, 'SIGCONT');
+  try {
+    process.kill(pid, 'SIGCONT');
+  } catch (error) {
+    if (systemErrorCode(error) !== 'ESRCH') throw error;
+  }
 };
 
 const pauseNode = async (context: FaultContext): Promise<string> => {
-  const index = randomNode(context);
+  const index = randomVictim(context);
   const ms = randomDurationMs(context, 1, 12);
   await pauseProcess(context.nodes.pidOf(index), ms);
   return `${nodeName(index)} for ${ms / 1000} s`;
 };
 
 const pauseWriter = async (context: FaultContext): Promise<string> => {
-  const index = randomNode(context);
+  const index = randomVictim(context);
   const ms = randomDurationMs(context, 1, 8);
   const { processes } = await context.nodes.status(index);
   await pauseProcess(processes.writer.pid, ms);

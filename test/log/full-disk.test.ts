@@ -5,6 +5,7 @@ import { CodedError } from '#errors.ts';
 import { frameBytesOf } from '#log/frame.ts';
 import { encodeBatch, type LogRecord } from '#log/log-record.ts';
 import { segmentNameOf } from '#log/segment-file.ts';
+import { seededRandom } from '#test/io/seeded-random.ts';
 import { entriesAt, entryAt, plainEntries } from './log-fixtures.ts';
 import { SimulatedDisk } from './simulated-disk.ts';
 import { directory, logFilesOn, openSimulatedLog, readAllEntries } from './simulated-log.ts';
@@ -63,6 +64,23 @@ test('a segment that does not fit is refused and leaves no file', () => {
       readAllEntries(openSimulatedLog(disk)).map((entry) => entry.data.length),
       [1000, 9000, 1500],
     );
+  }
+});
+
+test('a new segment survives a power failure, even if its marker did not fit', (t) => {
+  const disk = new SimulatedDisk();
+  const { log } = openSimulatedLog(disk);
+  log.append(batchOf(1, 1000));
+  // Moving the marker syncs the directory too, which would hide a missing sync of the segment.
+  const rename = disk.rename.bind(disk);
+  t.mock.method(disk, 'rename', (from: string, to: string) => {
+    if (to.endsWith('.newest')) throw Object.assign(new Error('no space'), { code: 'ENOSPC' });
+    rename(from, to);
+  });
+  log.append(batchOf(2, 1500));
+  assert.ok(disk.list(directory).includes(segmentNameOf(2)));
+  for (let seed = 1; seed <= 20; seed++) {
+    assert.equal(openSimulatedLog(disk.cutPower(seededRandom(seed))).log.recovered.lastIndex, 2);
   }
 });
 

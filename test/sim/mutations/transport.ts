@@ -21,7 +21,7 @@ export const transportMutations: readonly Mutation[] = [
     find: 'pick(kind: ConnectionKind): PeerConnection | undefined {\n',
     replace:
       'pick(kind: ConnectionKind): PeerConnection | undefined {\n' +
-      "    const all = ['dialled ', 'accepted '].flatMap((end) => this.#ready.get(end + kind) ?? []);\n" +
+      "    const all = ['dialed ', 'accepted '].flatMap((end) => this.#ready.get(end + kind) ?? []);\n" +
       '    this.#ready.turns ??= 0;\n' +
       '    if (all.length > 1) return all[this.#ready.turns++ % all.length];\n',
   },

@@ -1,12 +1,15 @@
-// The samples are from samples.json of an hour of `npm run soak -- --keep`.
+// The samples are from samples.json of an hour of `npm run soak -- --keep`, with each of two
+// releases. The first has long peaks, and the second has deep dips.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { gunzipSync } from 'node:zlib';
 import { findLeaks, type Series } from '../../tools/soak/growth.ts';
 
-const file = new URL('../data/soak-samples.json.gz', import.meta.url);
-const recorded: readonly Series[] = JSON.parse(gunzipSync(readFileSync(file)).toString());
+const recorded = ['1.2', '1.3'].flatMap((release): readonly Series[] => {
+  const file = new URL(`../data/soak-samples-${release}.json.gz`, import.meta.url);
+  return JSON.parse(gunzipSync(readFileSync(file)).toString());
+});
 
 test('a recorded soak has no leak, although its memory rises and falls', () => {
   assert.deepEqual(findLeaks(recorded), []);
@@ -14,10 +17,10 @@ test('a recorded soak has no leak, although its memory rises and falls', () => {
 
 test('a leak of 1 MiB a minute is found in the heap or the anonymous memory of any one process', () => {
   const memory = recorded.filter(({ resource }) => /heap|memory/.test(resource));
-  assert.equal(memory.length, 6);
+  assert.equal(memory.length, 12);
   for (const series of memory) {
     const samples = series.samples.map(([minute, mib]) => [minute, mib + minute] as const);
-    const leaks = findLeaks(recorded.with(recorded.indexOf(series), { ...series, samples }));
+    const leaks = findLeaks([{ ...series, samples }]);
     assert.equal(leaks.length, 1);
     assert.match(leaks[0] ?? '', new RegExp(`^${series.owner}: ${series.resource} grows by`));
   }

@@ -1,6 +1,7 @@
 // Decides whether sampled resources grow. Caches, retention periods and the allocator's free lists
 // fill up during a warm-up; growth after it is a leak.
 import { formatTable } from '#text/table.ts';
+import { median } from '../bench/timing.ts';
 
 /** Anonymous memory takes longest to level off. */
 export const warmUpMinutes = 35;
@@ -36,22 +37,19 @@ const afterWarmUp = ({ samples }: Series): readonly Sample[] => {
 
 /**
  * Growth per minute after the warm-up, or undefined if too little was observed. Garbage and faults
- * add peaks that last for minutes, whereas a leak raises the floor. So this is the slope of the
- * line that touches the samples from below, once in each half of the time.
+ * add peaks that last for minutes, and returning memory to the system adds brief dips. So that no
+ * few samples decide, this is the median slope of all pairs (the Theil-Sen estimator).
  */
 const growthOf = (series: Series): number | undefined => {
   const samples = afterWarmUp(series);
   const [first, last] = [samples[0]?.[0] ?? 0, samples.at(-1)?.[0] ?? 0];
   if (last - first < observedMinutesMin) return undefined;
-  const middle = (first + last) / 2;
-  const earlier = samples.filter(([minute]) => minute < middle);
-  const lines = earlier.flatMap(([minute, value]) =>
-    samples.slice(earlier.length).map(([laterMinute, laterValue]) => {
-      const slope = (laterValue - value) / (laterMinute - minute);
-      return { slope, height: value + slope * (middle - minute) };
-    }),
+  const slopes = samples.flatMap(([minute, value]) =>
+    samples
+      .filter(([laterMinute]) => laterMinute > minute)
+      .map(([laterMinute, laterValue]) => (laterValue - value) / (laterMinute - minute)),
   );
-  return lines.reduce((lowest, line) => (line.height < lowest.height ? line : lowest)).slope;
+  return median(slopes);
 };
 
 /** One message for each series that grows, or that is too short to tell. */

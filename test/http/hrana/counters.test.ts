@@ -1,4 +1,4 @@
-// Where a stream's counters are written into its SQL, and the cost. hrana.test.ts checks the values.
+// Where a stream's counters go in its SQL, and the cost. hrana.test.ts checks their values.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { initialCounters, withCounters } from '#http/hrana/counters.ts';

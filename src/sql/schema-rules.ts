@@ -6,6 +6,8 @@ import { isDeniedName, type Refusal } from './statement-class.ts';
 import type { ParsedStatement } from './statement-text.ts';
 import { keywordOf, nameOf, type Token } from './tokenizer.ts';
 
+type TokenizedText = Pick<ParsedStatement, 'text' | 'tokens'>;
+
 const refusal = (reason: string, hint: string): Refusal => ({ reason, hint });
 
 /** After these keywords, `name(` is a table or a module rather than a function call. */
@@ -88,7 +90,7 @@ export const splitAtCommas = (tokens: readonly Token[]): readonly (readonly Toke
 };
 
 /** Index of the AS in CREATE TABLE ... AS; -1 when there is none. */
-const asKeywordIndex = ({ text, tokens }: ParsedStatement): number => {
+const asKeywordIndex = ({ text, tokens }: TokenizedText): number => {
   let depth = 0;
   for (const [at, token] of tokens.entries()) {
     if (token.kind === 'open') depth += 1;
@@ -99,7 +101,7 @@ const asKeywordIndex = ({ text, tokens }: ParsedStatement): number => {
 };
 
 /** TABLE, INDEX, VIEW, TRIGGER or VIRTUAL for a CREATE statement; empty for any other. */
-export const createdKind = ({ text, tokens }: ParsedStatement): string => {
+export const createdKind = ({ text, tokens }: TokenizedText): string => {
   const [first, second = '', third = ''] = tokens
     .slice(0, 3)
     .map((token) => keywordOf(text, token));
@@ -115,7 +117,7 @@ export interface TableQuery {
 }
 
 /** The query in CREATE TABLE AS; undefined for other statements. */
-export const tableQueryOf = (parsed: ParsedStatement): TableQuery | undefined => {
+export const tableQueryOf = (parsed: TokenizedText): TableQuery | undefined => {
   if (createdKind(parsed) !== 'TABLE') return undefined;
   const end = parsed.tokens[asKeywordIndex(parsed)]?.end;
   if (end === undefined) return undefined;

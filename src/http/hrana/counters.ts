@@ -3,6 +3,7 @@
 // silently store 0 as a row's parent. The stream's values are therefore written into the SQL before
 // it is authorized.
 import { Pace, type Sliced } from '#protocol/sliced.ts';
+import { tableQueryOf } from '#sql/schema-rules.ts';
 import { keywordOf, tokenFrom } from '#sql/tokenizer.ts';
 import { Failure } from './messages.ts';
 import type { Output } from './results.ts';
@@ -93,13 +94,8 @@ const tableHeadTokensMax = 10;
 
 /** Unlike other DDL, CREATE TABLE ... AS stores the results of its calls, and not their text. */
 const createsTableFromQuery = (text: string): boolean => {
-  const keywords: string[] = [];
-  for (const token of tokensIn(text).take(tableHeadTokensMax)) {
-    // In a list of columns, AS defines a generated column.
-    if (token.kind === 'open') break;
-    keywords.push(keywordOf(text, token));
-  }
-  return keywords[0] === 'CREATE' && keywords.includes('TABLE') && keywords.includes('AS');
+  const tokens = tokensIn(text).take(tableHeadTokensMax).toArray();
+  return tableQueryOf({ text, tokens }) !== undefined;
 };
 
 /** A connection's counters start at 0, so they are right as long as the stream's are 0 too. */

@@ -3,8 +3,8 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 
-/** The commit from which the tests upgrade: that of 1.2.0. */
-export const previousRelease = '8d80c8fb633ef86086650351a082dfdfad57b733';
+/** The commit from which the tests upgrade: that of 1.3.0. */
+export const previousRelease = '4689419ef2bcd967ade8adf1a8b325bbb7858328';
 
 const root = join(import.meta.dirname, '../../..');
 

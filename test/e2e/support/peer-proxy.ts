@@ -1,5 +1,5 @@
-// A TCP proxy for all peer connections of a cluster. It can cut, stall, delay and reset traffic in
-// each direction between two nodes. TLS passes through unchanged.
+// A TCP proxy for all peer connections of a cluster. It can cut, stall, delay, throttle and reset
+// traffic in each direction between two nodes. TLS passes through unchanged.
 //
 // Linux only: the connecting node is identified through /proc.
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
@@ -17,11 +17,32 @@ interface Rule {
   stalled: boolean;
   /** Each chunk waits up to this long; order within a connection is kept. */
   delayMsMax: number;
+  /** A larger chunk stalls its connection. */
+  chunkBytesMax: number;
+  /** Shared by all connections. */
+  bytesPerSecond: number;
+  /** When a throttled link has sent all that it has accepted. */
+  busyUntilMs: number;
+  deliveredBytes: number;
 }
+
+const noFault = {
+  cut: false,
+  stalled: false,
+  delayMsMax: 0,
+  chunkBytesMax: Infinity,
+  bytesPerSecond: Infinity,
+  busyUntilMs: 0,
+};
+
+/** The connections of a throttled link take turns of this length. */
+const turnMs = 20;
 
 interface Chunk {
   readonly bytes: Buffer;
   readonly dueMs: number;
+  /** Whether `dueMs` includes its turn on a throttled link. */
+  readonly hasTurn?: true;
 }
 
 /** One direction of one connection. */
@@ -52,26 +73,47 @@ class Pump {
     if (this.#rule.stalled) return;
     const now = performance.now();
     for (let chunk = this.#chunks[0]; chunk !== undefined; chunk = this.#chunks[0]) {
-      if (this.#target.writableNeedDrain) return;
+      if (this.#target.writableNeedDrain || chunk.bytes.length > this.#rule.chunkBytesMax) return;
       if (chunk.dueMs > now) {
         this.#timer = setTimeout(() => this.flush(), chunk.dueMs - now);
         return;
       }
       this.#chunks.shift();
+      if (this.#rule.bytesPerSecond < Infinity && chunk.hasTurn === undefined) {
+        this.#chunks.unshift(...this.#takeTurn(chunk, now));
+        continue;
+      }
       this.#bytes -= chunk.bytes.length;
+      this.#rule.deliveredBytes += chunk.bytes.length;
       this.#target.write(chunk.bytes);
     }
     if (this.#sourceClosed) this.#target.destroySoon();
     else this.#source.resume();
   }
 
+  /** Splits a chunk into what the link sends in its next free turn, and the rest. */
+  #takeTurn({ bytes, dueMs }: Chunk, now: number): readonly Chunk[] {
+    const rule = this.#rule;
+    const bytesPerMs = rule.bytesPerSecond / 1000;
+    const length = Math.min(bytes.length, Math.ceil(bytesPerMs * turnMs));
+    rule.busyUntilMs = Math.max(rule.busyUntilMs, now) + length / bytesPerMs;
+    const sent: Chunk = {
+      bytes: bytes.subarray(0, length),
+      dueMs: rule.busyUntilMs,
+      hasTurn: true,
+    };
+    return length === bytes.length ? [sent] : [sent, { bytes: bytes.subarray(length), dueMs }];
+  }
+
   #enqueue(bytes: Buffer): void {
-    const { delayMsMax } = this.#rule;
+    const { delayMsMax, bytesPerSecond, chunkBytesMax } = this.#rule;
     const previousDueMs = this.#chunks.at(-1)?.dueMs ?? 0;
     const dueMs = Math.max(previousDueMs, performance.now() + Math.random() * delayMsMax);
     this.#chunks.push({ bytes, dueMs });
     this.#bytes += bytes.length;
-    if (this.#bytes > waitingBytesMax) this.#source.pause();
+    // A narrow link pushes back on the sender, once the kernel's buffers are full.
+    const isNarrow = bytesPerSecond < Infinity || chunkBytesMax < Infinity;
+    if (isNarrow || this.#bytes > waitingBytesMax) this.#source.pause();
     this.flush();
   }
 }
@@ -150,6 +192,24 @@ export class PeerProxy {
     this.#rule(from, to).delayMsMax = msMax;
   }
 
+  /** Limits the rate from one node to another. */
+  throttle(from: number, to: number, bytesPerSecond: number): void {
+    this.#rule(from, to).bytesPerSecond = bytesPerSecond;
+  }
+
+  /**
+   * Stalls each connection once it carries more than `bytesMax` at a time, as a wrong MTU does.
+   * Connections with small messages, such as heartbeats, go on.
+   */
+  stallLarge(from: number, to: number, bytesMax = 1400): void {
+    this.#rule(from, to).chunkBytesMax = bytesMax;
+  }
+
+  /** The bytes that have passed from one node to another, whichever of them dialed. */
+  deliveredBytes(from: number, to: number): number {
+    return this.#rule(from, to).deliveredBytes;
+  }
+
   /** Resets some connections in mid-stream. */
   resetRandomly(chance: number): void {
     this.#reset(() => Math.random() < chance);
@@ -157,9 +217,7 @@ export class PeerProxy {
 
   /** Removes all faults and delivers stalled traffic. */
   heal(): void {
-    for (const rule of this.#rules.values()) {
-      Object.assign(rule, { cut: false, stalled: false, delayMsMax: 0 });
-    }
+    for (const rule of this.#rules.values()) Object.assign(rule, noFault);
     for (const { pumps } of this.#connections) for (const pump of pumps) pump.flush();
   }
 
@@ -172,7 +230,7 @@ export class PeerProxy {
 
   #rule(from: number, to: number): Rule {
     const key = `${from}>${to}`;
-    const rule = this.#rules.get(key) ?? { cut: false, stalled: false, delayMsMax: 0 };
+    const rule = this.#rules.get(key) ?? { ...noFault, deliveredBytes: 0 };
     this.#rules.set(key, rule);
     return rule;
   }

@@ -23,10 +23,36 @@ export const startProxiedCluster = async (count: number): Promise<ProxiedCluster
   const directory = join(mkdtempSync(join(tmpdir(), 'stockade-proxied-')), 'cluster');
   const portBase = await freePortBase(count);
   const nodes = Array.from({ length: count }, (_, nodeIndex) => nodeIndex);
-  const peerPort = (nodeIndex: number): number => portBase + 10 * nodeIndex + 1;
   const effects = { files: systemFiles, random: cryptoRandom, progress: () => undefined };
   prepareDirectory({ root: directory, count, portBase, hashCost: bcryptCostMin, ...effects });
 
+  const proxy = await routeThroughProxy({ directory, portBase, nodeCount: count });
+  const cluster = await Cluster.resume(directory, portBase, count);
+  const pairs = nodes.flatMap((from) =>
+    nodes.filter((to) => to !== from).map((to) => `${from}>${to}`),
+  );
+  await eventually('all nodes are connected through the proxy', () =>
+    Promise.resolve(pairs.every((pair) => proxy.connected.has(pair))),
+  );
+  return {
+    cluster,
+    proxy,
+    remove: async () => {
+      proxy.heal();
+      await cluster.remove();
+      await proxy.close();
+    },
+  };
+};
+
+/** Starts a proxy, and makes the nodes of a cluster that has never run advertise its ports. */
+export const routeThroughProxy = async ({
+  directory,
+  portBase,
+  nodeCount,
+}: Pick<Cluster, 'directory' | 'portBase' | 'nodeCount'>): Promise<PeerProxy> => {
+  const nodes = Array.from({ length: nodeCount }, (_, nodeIndex) => nodeIndex);
+  const peerPort = (nodeIndex: number): number => portBase + 10 * nodeIndex + 1;
   const configs = nodes.map((nodeIndex) => join(directory, `n${nodeIndex + 1}`, 'node.yaml'));
   // Searching all processes for each connection would be slow.
   let pids: readonly number[] = [];
@@ -49,23 +75,7 @@ export const startProxiedCluster = async (count: number): Promise<ProxiedCluster
     writeFileSync(config, text.replace(listenLine, `${listenLine}  advertise: '${address}'\n`));
   }
   writeFileSync(bootstrap, members);
-
-  const cluster = await Cluster.resume(directory, portBase, count);
-  const pairs = nodes.flatMap((from) =>
-    nodes.filter((to) => to !== from).map((to) => `${from}>${to}`),
-  );
-  await eventually('all nodes are connected through the proxy', () =>
-    Promise.resolve(pairs.every((pair) => proxy.connected.has(pair))),
-  );
-  return {
-    cluster,
-    proxy,
-    remove: async () => {
-      proxy.heal();
-      await cluster.remove();
-      await proxy.close();
-    },
-  };
+  return proxy;
 };
 
 /** The ID of the process with this argument, or 0. */

@@ -17,18 +17,18 @@ export class RunningCommand {
       readonly input?: string;
       readonly cwd?: string;
       readonly environment?: Readonly<Record<string, string>>;
+      /** A command that executes the rest of its arguments. */
+      readonly wrapper?: readonly string[];
     } = {},
   ) {
-    this.#child = spawn(
-      process.execPath,
-      ['--disable-warning=ExperimentalWarning', stockadeProgram, ...args],
-      {
-        stdio: ['pipe', 'pipe', 'pipe'],
-        // Do not inherit the environment: a node refuses some variables.
-        env: { PATH: '/usr/bin:/bin', ...options.environment },
-        ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
-      },
-    );
+    const node = [process.execPath, '--disable-warning=ExperimentalWarning'];
+    const [file = '', ...words] = [...(options.wrapper ?? []), ...node, stockadeProgram, ...args];
+    this.#child = spawn(file, words, {
+      stdio: ['pipe', 'pipe', 'pipe'],
+      // Do not inherit the environment: a node refuses some variables.
+      env: { PATH: '/usr/bin:/bin', ...options.environment },
+      ...(options.cwd === undefined ? {} : { cwd: options.cwd }),
+    });
     this.#child.stdout?.on('data', (chunk: Buffer) => {
       this.#stdout += chunk.toString();
     });

@@ -79,7 +79,13 @@ export const userSchema = closedObject({
   ),
   tables: Type.Optional(
     closedObject(
-      { read: tableNames, write: tableNames },
+      {
+        read: tableNames,
+        write: tableNames,
+        schema: Type.Optional(
+          Type.Boolean({ description: 'The user may read the definitions of all objects.' }),
+        ),
+      },
       { description: 'The only tables that the user may read and write.' },
     ),
   ),

@@ -16,14 +16,9 @@ import {
   passwordProblem,
 } from './credentials.ts';
 import { keySignersMax, type Signer, signerFrom } from './jwt/signer.ts';
-import {
-  credentialIdOf,
-  type Login,
-  type Permission,
-  permissionNames,
-  TableRules,
-} from './principal.ts';
+import { credentialIdOf, type Login, type Permission, permissionNames } from './principal.ts';
 import type { reloadSchema } from './reload-schema.ts';
+import { TableRules } from './table-rules.ts';
 import type { UserLimits } from './user-limits.ts';
 
 /** Permissions that the anonymous user may hold by default. */
@@ -160,7 +155,7 @@ const userFrom = (
       if (typeof range === 'string') throw refusal(range, 'allow_from', index);
       return range;
     }),
-    tables: tables && new TableRules(tables.read ?? [], tables.write ?? []),
+    tables: tables && new TableRules(tables.read ?? [], tables.write ?? [], tables),
     limits,
     tokens: tokens.map((token) => tokenFrom(token, refusal)),
     signers: signers.map((signerEntry, index) => {

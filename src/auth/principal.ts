@@ -1,7 +1,7 @@
 // Authorization: the permissions, table rules and limits of an authenticated user.
 
 import { type AddressRange, inRanges } from '#io/addresses.ts';
-import { foldCase } from '#sql/names.ts';
+import type { TableRules } from './table-rules.ts';
 import type { UserLimits } from './user-limits.ts';
 
 /** Permission names of the auth file. Those shared with rqlite have rqlite's meaning. */
@@ -134,68 +134,3 @@ export const loginOf = (
   const principal = current();
   return principal && { principal, by, tokenId, current };
 };
-
-/** The tables a statement accesses, including through views, triggers and cascades. */
-export interface AccessedTables {
-  readonly access: 'read' | 'write' | 'schema';
-  readonly reads: readonly string[];
-  readonly writes: readonly string[];
-}
-
-/** Table-valued functions that only return their arguments. */
-const harmlessTableFunctions: ReadonlySet<string> = new Set([
-  'json_each',
-  'json_tree',
-  'jsonb_each',
-  'jsonb_tree',
-  'vec_each',
-]);
-
-const everyTable = '*';
-
-/** These hold values and counts from every table. */
-const derivedTable = /^sqlite_(?:stat\d|sequence)$/i;
-
-/** The tables a user may read and write. */
-export class TableRules {
-  readonly #read: ReadonlySet<string>;
-  readonly #write: ReadonlySet<string>;
-
-  /** Table names are ASCII case-insensitive, and `*` matches every table. */
-  constructor(read: readonly string[], write: readonly string[]) {
-    this.#read = new Set(read.map(foldCase));
-    this.#write = new Set(write.map(foldCase));
-  }
-
-  /** The first forbidden action, such as "read the table t", or undefined if all are allowed. */
-  deniedAction({ access, reads, writes }: AccessedTables): string | undefined {
-    // A trigger or view would run with the rights of other users.
-    if (access === 'schema') return 'change the schema';
-    const write = writes.find((name) => !this.#has(this.#write, name));
-    if (write !== undefined) return `write the table ${write}`;
-    const read = reads.find(
-      (name) => !harmlessTableFunctions.has(name) && !this.#has(this.#read, name),
-    );
-    return read === undefined ? undefined : `read the table ${read}`;
-  }
-
-  /** The lower-case names of the tables that may be read; undefined for all. */
-  get readable(): readonly string[] | undefined {
-    if (this.#read.has(everyTable)) return undefined;
-    return [...this.#read].filter((name) => !derivedTable.test(name));
-  }
-
-  /** Without foreign keys, a write could break the constraints of tables that the rules protect. */
-  get mayDisableForeignKeys(): boolean {
-    return this.#write.has(everyTable);
-  }
-
-  /** Sorted and in lower case. */
-  get canonicalForm(): Readonly<Record<'read' | 'write', readonly string[]>> {
-    return { read: [...this.#read].sort(), write: [...this.#write].sort() };
-  }
-
-  #has(allowed: ReadonlySet<string>, name: string): boolean {
-    return allowed.has(everyTable) || (allowed.has(foldCase(name)) && !derivedTable.test(name));
-  }
-}

@@ -1,6 +1,7 @@
 // What the CLI and a local node exchange over the admin socket. Only the owner of the data
 // directory can connect, so there is no further authentication.
 
+import type { Ability } from '#protocol/abilities.ts';
 import type { DeniedRecord, MemberRecord } from '#protocol/member.ts';
 
 /** Large enough for a 1 MiB auth file. */
@@ -15,6 +16,8 @@ export interface AdminMember {
   readonly role: 'voter' | 'learner' | 'read-replica';
   /** It is connected to this node, or is this node. */
   readonly up: boolean;
+  /** What it announced. Absent unless it is up, and from nodes before 1.4. */
+  readonly abilities?: readonly Ability[];
   /** Present if the member is on the deny list. */
   readonly denied?: boolean;
   readonly keyPin: string;

@@ -152,7 +152,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
       quarantined: checker.refusesReads,
       catchingUp: this.isCatchingUp || this.#isLoading,
       generation: supervisor.installCount,
-      transactionBatons: members.allKnowTransactionBatons,
+      transactionBatons: members.allHave('transaction-batons'),
     };
   }
 

@@ -7,6 +7,7 @@ import {
   type StoreId,
   storeIdFrom,
 } from '#identity/names.ts';
+import { type Ability, abilities } from '#protocol/abilities.ts';
 import { HelloSchema, HelloVersionSchema, RefusalSchema } from '#protocol/generated/peer_pb.js';
 import { bufferOf, decodeProto, encodeProto } from '#protocol/protobuf.ts';
 import { formerKeyPins } from '#tls/key-history.ts';
@@ -42,8 +43,8 @@ export interface Hello {
   readonly keyHistory?: Uint8Array;
   /** The newest data format that it supports; 0 from 1.0. By default, that of this release. */
   readonly dataFormat?: number;
-  /** It understands libSQL batons that carry a transaction. By default true, as since 1.3. */
-  readonly transactionBatons?: boolean;
+  /** What it understands. By default, all abilities of this release. */
+  readonly abilities?: readonly Ability[];
 }
 
 const idBytes = 16;
@@ -56,6 +57,7 @@ export const encodeHello = (hello: Hello): Buffer =>
     dataFormat,
     transactionBatons: true,
     ...hello,
+    abilities: (hello.abilities ?? abilities).join(' '),
     cluster: Buffer.from(hello.cluster, 'hex'),
     storeId: Buffer.from(hello.storeId, 'hex'),
     boot: Buffer.from(hello.boot, 'hex'),
@@ -65,6 +67,13 @@ export const encodeHello = (hello: Hello): Buffer =>
 const idOf = (bytes: Uint8Array): string => {
   if (bytes.length !== idBytes) throw decodeError(`an id of ${bytes.length} bytes, not ${idBytes}`);
   return bufferOf(bytes).toString('hex');
+};
+
+/** Release 1.3 announces its only ability in a field of its own. */
+const abilitiesFrom = (names: string, transactionBatons: boolean): readonly Ability[] => {
+  const announced = new Set(names.split(' '));
+  if (transactionBatons) announced.add('transaction-batons');
+  return abilities.filter((ability) => announced.has(ability));
 };
 
 /** Reads the version first, because another version may give the fields other types. */
@@ -89,7 +98,7 @@ export const decodeHello = (payload: Buffer): Decoded<Hello> =>
       engine: requirePrintableText(hello.engine, engineBytesMax),
       address: requirePrintableText(hello.address, addressBytesMax),
       dataFormat: hello.dataFormat,
-      transactionBatons: hello.transactionBatons,
+      abilities: abilitiesFrom(hello.abilities, hello.transactionBatons),
       ...(hello.keyHistory.length === 0 ? {} : { keyHistory: hello.keyHistory }),
     };
   });
@@ -148,7 +157,7 @@ export const checkHello = (hello: Hello, context: HelloContext): HelloResult => 
     storeId: hello.storeId,
     engine: hello.engine,
     address: hello.address,
-    transactionBatons: hello.transactionBatons ?? true,
+    abilities: hello.abilities ?? abilities,
   };
   const admission = context.admit(peer);
   if (admission.kind === 'refused') return refused(admission.reason);

@@ -4,6 +4,7 @@
 import type { TLSSocket } from 'node:tls';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import type { ClusterId, NodeName, StoreId } from '#identity/names.ts';
+import type { Ability } from '#protocol/abilities.ts';
 import type { Message } from '#raft/message.ts';
 import type { CertificateId } from '#tls/deny-list.ts';
 import type { OnRefused } from '#tls/handshake-queue.ts';
@@ -21,7 +22,7 @@ export interface PeerIdentity extends Omit<AuthenticatedNode, 'kind' | 'chain' |
   /** The advertised host:port. Unverified, and may be empty. */
   readonly address: string;
   /** See `Hello`. */
-  readonly transactionBatons?: boolean;
+  readonly abilities?: readonly Ability[];
 }
 
 /** Whether a peer with a valid certificate may stay connected. */

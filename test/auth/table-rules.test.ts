@@ -1,7 +1,7 @@
 // Matching of table names in user rules.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { TableRules } from '#auth/principal.ts';
+import { TableRules } from '#auth/table-rules.ts';
 
 test('table names ignore only ASCII case, as in SQLite', () => {
   const rules = new TableRules(['Löhne'], []);

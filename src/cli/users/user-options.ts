@@ -22,6 +22,8 @@ export const withRuleOptions = <Options extends AuthFileOptions>(command: Comman
     )
     .option('--read <TABLES>', 'read these tables only (comma-separated)', splitList)
     .option('--write <TABLES>', 'write these tables only', splitList)
+    .option('--schema', 'with table rules: read the whole schema, as ORMs and the shell do')
+    .option('--no-schema', 'take that right away')
     .option(
       '--deadline <TIME>',
       "how long one read may run, e.g. 5s; empty: the server's limit",
@@ -62,6 +64,13 @@ export const parsePermissions = (list: string): readonly Permission[] =>
     });
   });
 
+/** Any list makes a user restricted. `--schema` does not, because other users have that right. */
+const tableRulesFrom = (options: RuleOptions, old: UserEntry['tables']): UserEntry['tables'] => {
+  if ((old ?? options.read ?? options.write) === undefined) return undefined;
+  const { read = old?.read ?? [], write = old?.write ?? [], schema = old?.schema } = options;
+  return { read, write, ...(schema === true && { schema }) };
+};
+
 /** Applies the rule options to a user. Omitted options keep their previous values. */
 export const applyRules = (options: RuleOptions, user: UserEntry): UserEntry => {
   const {
@@ -80,8 +89,7 @@ export const applyRules = (options: RuleOptions, user: UserEntry): UserEntry => 
     libsqlReadLevel = oldLevel ?? 'weak',
     libsqlFreshness = oldFreshnessMs ?? 0,
   } = options;
-  const { read = oldTables?.read ?? [], write = oldTables?.write ?? [] } = options;
-  const tables = (options.read ?? options.write) === undefined ? oldTables : { read, write };
+  const tables = tableRulesFrom(options, oldTables);
   return {
     ...rest,
     ...(allowFrom.length === 0 ? {} : { allow_from: allowFrom }),

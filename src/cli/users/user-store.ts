@@ -5,6 +5,7 @@ import { usersDigest } from '#auth/auth-file.ts';
 import type { UserEntry } from '#auth/auth-file-schema.ts';
 import { bcryptCostOf } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
+import { newerRulesIn } from '#auth/rule-abilities.ts';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { findTarget } from '#cli/target.ts';
@@ -47,8 +48,7 @@ export const openUserStore = async (options: AuthFileOptions): Promise<UserStore
   if (options.file !== undefined && !isReplicated) return fileStore(path);
   for (const directory of directories) {
     try {
-      const users = await withLocalNode(directory, (node) => node.getUsers());
-      return users === undefined ? fileStore(path) : clusterStore(directory, users);
+      return await storeOfNode(directory, path);
     } catch (error) {
       if (!(error instanceof CodedError) || error.code !== 'unreachable') throw error;
     }
@@ -57,6 +57,46 @@ export const openUserStore = async (options: AuthFileOptions): Promise<UserStore
   throw new CodedError('unreachable', 'the users are replicated, and this node is not running', {
     hint: 'Start it, or run the command on another voter. Without a quorum, see "Regaining access" in docs/guides/users.md.',
   });
+};
+
+/** The users of a running node. A change fails if a member could not enforce it. */
+const storeOfNode = async (directory: string, path: string): Promise<UserStore> => {
+  const text = await withLocalNode(directory, (node) => node.getUsers());
+  const store = text === undefined ? fileStore(path) : clusterStore(directory, text);
+  return {
+    ...store,
+    edit: async (change) => {
+      const before = store.read();
+      await requireUnderstood(directory, before, change(before));
+      await store.edit(change);
+    },
+    replace: async (users) => {
+      await requireUnderstood(directory, store.exists ? store.read() : [], users);
+      await store.replace(users);
+    },
+  };
+};
+
+/**
+ * Rules that are in use already are not checked again, so that a member that is down cannot block a
+ * revocation.
+ *
+ * @throws CodedError `not_ready` if `after` introduces a rule that a member may not understand
+ */
+const requireUnderstood = async (directory: string, before: Users, after: Users): Promise<void> => {
+  const introduced = newerRulesIn(after).filter(({ isIn }) => !before.some(isIn));
+  if (introduced.length === 0) return;
+  const { members } = await withLocalNode(directory, (node) => node.status());
+  for (const { option, ability } of introduced) {
+    const obstacles = members
+      .filter(({ abilities }) => !abilities?.includes(ability))
+      .map(({ name, up }) => `${name} ${up ? 'has not announced it' : 'is not connected'}`);
+    if (obstacles.length === 0) continue;
+    const message = `every member must understand ${option}, but ${obstacles.join(', ')}`;
+    throw new CodedError('not_ready', message, {
+      hint: 'Nothing was changed. Upgrade, start or remove these members, and run the command again.',
+    });
+  }
 };
 
 const exists = (path: string): boolean => systemFiles.status(path) !== undefined;

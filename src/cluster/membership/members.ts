@@ -1,8 +1,12 @@
 // This node's view of the members: the replicated records and the addresses that peers advertise.
 // Decides whether a peer with a valid certificate may connect.
 import { EventEmitter } from 'node:events';
+import { authFileSchema } from '#auth/auth-file-schema.ts';
+import { type NewerRule, newerRulesIn } from '#auth/rule-abilities.ts';
 import { epochOf, isRecoveryTerm } from '#data-directory/epoch.ts';
 import { type NodeName, nodeNameFrom } from '#identity/names.ts';
+import { parseMessage } from '#json/schema.ts';
+import { type Ability, abilities } from '#protocol/abilities.ts';
 import type { ClusterRecord, MemberRecord, TombstoneRecord } from '#protocol/member.ts';
 import type { Membership } from '#raft/membership.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
@@ -50,8 +54,10 @@ export class Members extends EventEmitter<MemberEvents> {
 
   readonly #term: () => number;
 
-  /** The members that have announced that they understand the batons of transactions. */
-  readonly #withTransactionBatons = new Set<string>();
+  /** What each member announced when it last connected. */
+  readonly #abilities = new Map<string, readonly Ability[]>();
+  /** The newer rules among the committed users, and the text in which they were found. */
+  #rulesInForce: { readonly users: string; readonly rules: readonly NewerRule[] } | undefined;
 
   /** `term` returns the current Raft term, which shows whether the cluster was recovered. */
   constructor(self: NodeName, records: ClusterRecords, term: () => number) {
@@ -190,16 +196,20 @@ export class Members extends EventEmitter<MemberEvents> {
     return this.#advertisedAddresses.get(name);
   }
 
-  /** Records what a member announced when it connected; see `Hello.transactionBatons`. */
-  setTransactionBatons(name: NodeName, areUnderstood: boolean): void {
-    if (areUnderstood) this.#withTransactionBatons.add(name);
-    else this.#withTransactionBatons.delete(name);
+  /** Records what a member announced when it connected. */
+  setAbilities(name: NodeName, announced: readonly Ability[]): void {
+    this.#abilities.set(name, announced);
   }
 
-  /** A member that has not connected since this node started may run an older release. */
-  get allKnowTransactionBatons(): boolean {
+  /** None for a member that has not connected since this node started: it may run any release. */
+  abilitiesOf(name: string): readonly Ability[] {
+    return name === this.#self ? abilities : (this.#abilities.get(name) ?? []);
+  }
+
+  /** Whether every member, including read replicas, has announced an ability. */
+  allHave(ability: Ability): boolean {
     for (const name of this.#byName.keys())
-      if (name !== this.#self && !this.#withTransactionBatons.has(name)) return false;
+      if (!this.abilitiesOf(name).includes(ability)) return false;
     return true;
   }
 
@@ -220,7 +230,7 @@ export class Members extends EventEmitter<MemberEvents> {
   admit(peer: PeerIdentity): Admission {
     const denial = this.denial(peer);
     if (denial !== undefined) return { kind: 'refused', reason: denial };
-    const reason = this.#identityProblem(peer);
+    const reason = this.#identityProblem(peer) ?? this.#ruleProblem(peer);
     if (reason !== undefined) return { kind: 'refused', reason };
     if (this.#findRecord(peer.name) !== undefined) this.#admittedStoreIds.set(peer, peer.storeId);
     return { kind: 'admitted' };
@@ -230,6 +240,20 @@ export class Members extends EventEmitter<MemberEvents> {
   nonMemberReason(node: Pick<PeerIdentity, 'name' | 'keyPin' | 'storeId'>): string {
     const unknown = this.#byName.has(node.name) ? '' : `${node.name} is not in the cluster record`;
     return this.#identityProblem(node) ?? unknown;
+  }
+
+  /** A peer that cannot read the committed users would go on serving with outdated ones. */
+  #ruleProblem(peer: PeerIdentity): string | undefined {
+    const { users } = this.committed;
+    if (users === undefined) return undefined;
+    if (users !== this.#rulesInForce?.users)
+      this.#rulesInForce = {
+        users,
+        rules: newerRulesIn(parseMessage(authFileSchema, users) ?? []),
+      };
+    const rule = this.#rulesInForce.rules.find(({ ability }) => !peer.abilities?.includes(ability));
+    if (rule === undefined) return undefined;
+    return `a user has the rule ${rule.option}, which the release on ${peer.name} cannot enforce; upgrade ${peer.name}`;
   }
 
   #identityProblem(peer: PeerKey & Pick<PeerIdentity, 'storeId'>): string | undefined {

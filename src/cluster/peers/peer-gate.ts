@@ -75,8 +75,7 @@ export class PeerGate implements PeerPolicy {
     if (hello.engine.includes(role)) admission = engines.admit(peer, admission);
     if (admission.kind === 'refused') return admission;
     if (hello.address.includes(role)) members.setAddress(peer.name, peer.address);
-    if (hello.transactionBatons.includes(role))
-      members.setTransactionBatons(peer.name, peer.transactionBatons === true);
+    if (hello.abilities.includes(role)) members.setAbilities(peer.name, peer.abilities ?? []);
     return admission;
   }
 

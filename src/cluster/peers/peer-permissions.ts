@@ -24,7 +24,7 @@ const hello: Rows<keyof Hello> = {
   dataFormat: connected,
   engine: members,
   address: members,
-  transactionBatons: members,
+  abilities: members,
 };
 
 const frames: Rows<FrameName> = {

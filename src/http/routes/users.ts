@@ -16,7 +16,9 @@ const reloaded = closedObject(
 );
 
 const optionalText = Type.Optional(Type.String());
-const tableRules = Type.Optional(closedObject({ read: names, write: names }));
+const tableRules = Type.Optional(
+  closedObject({ read: names, write: names, schema: Type.Optional(Type.Boolean()) }),
+);
 
 const userSchema = closedObject({
   user: Type.String(),

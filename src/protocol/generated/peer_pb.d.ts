@@ -20,6 +20,7 @@ export interface Hello {
   keyHistory: Uint8Array;
   dataFormat: number;
   transactionBatons: boolean;
+  abilities: string;
 }
 
 export declare const HelloSchema: Schema<Hello>;

@@ -72,6 +72,10 @@ const descriptor = {
            "type": "bool",
            "id": 12,
            "protoName": "transaction_batons"
+          },
+          "abilities": {
+           "type": "string",
+           "id": 13
           }
          }
         },

@@ -159,6 +159,7 @@ const describeMembers = ({
       apiUrl,
       role: membership.isVoter(name) ? 'voter' : readReplica === true ? 'read-replica' : 'learner',
       up,
+      ...(up && { abilities: members.abilitiesOf(name) }),
       ...(denied ? { denied } : {}),
       ...(name === identity.name ? {} : membership.progressOf(name)),
     };

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
-import { TableRules } from '#auth/principal.ts';
+import { TableRules } from '#auth/table-rules.ts';
 import { verifyBackupFile } from '#db/backup/backup-state.ts';
 import { parameterize } from '#sql/parameterize.ts';
 import { parseText } from '#sql/statement-text.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
-import { TableRules } from '#auth/principal.ts';
+import { TableRules } from '#auth/table-rules.ts';
 import { errorResponseFrom } from '#http/error-response.ts';
 import { RequestAuthorizer } from '#http/service/authorize.ts';
 import type { Value } from '#protocol/command.ts';

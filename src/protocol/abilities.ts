@@ -1,0 +1,12 @@
+// What a node understands that an earlier release does not. Each node announces its abilities when
+// it connects, so that a cluster uses a feature only once all members have been upgraded.
+
+/** The abilities of this release. The names are part of the peer protocol. */
+export const abilities = [
+  // Since 1.3: libSQL batons that carry a transaction.
+  'transaction-batons',
+  // Since 1.4: `tables.schema` in the auth file.
+  'schema-rule',
+] as const;
+
+export type Ability = (typeof abilities)[number];

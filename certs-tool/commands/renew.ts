@@ -11,7 +11,7 @@ import { entriesOf, exists, keyPathOf, readText } from '#certs-tool/files.ts';
 import { formatHolder, holderOf, parseHolder, profiles } from '#certs-tool/pki/holder.ts';
 import { altNamesOf, parseCertificate } from '#certs-tool/pki/parse.ts';
 import { CodedError } from '#errors.ts';
-import { publicFileMode, systemFiles } from '#io/file-system.ts';
+import { followLink, publicFileMode, systemFiles } from '#io/file-system.ts';
 import { replaceFiles } from '#io/write-file-atomically.ts';
 import { newPrivateKey } from '#tls/build-certificate.ts';
 import { authorityOption, jsonOption, openAuthority, signingCommand } from './options.ts';
@@ -94,8 +94,10 @@ export const renew = signingCommand('renew', '365, 30 for users')
     // Replace the key first: after a crash in between, the old certificate can be renewed again.
     replaceFiles(
       renewals.flatMap(({ path, key, certificate }) => [
-        ...(key === undefined ? [] : [{ path: keyPathOf(path), content: Buffer.from(key) }]),
-        { path, content: Buffer.from(certificate), mode: publicFileMode },
+        ...(key === undefined
+          ? []
+          : [{ path: followLink(keyPathOf(path)), content: Buffer.from(key) }]),
+        { path: followLink(path), content: Buffer.from(certificate), mode: publicFileMode },
       ]),
       systemFiles,
     );

@@ -1,10 +1,8 @@
 // Asynchronous file operations: streams, small text files and fsync.
-import { randomBytes } from 'node:crypto';
-import { createReadStream, createWriteStream, rmdir } from 'node:fs';
-import { chmod, open, readFile, realpath, rename, rm, stat, writeFile } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { createReadStream, rmdir } from 'node:fs';
+import { chmod, open, readFile, realpath, stat, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { Readable } from 'node:stream';
-import { pipeline } from 'node:stream/promises';
 
 const privateMode = 0o600;
 
@@ -20,28 +18,6 @@ export const syncPath = async (path: string): Promise<void> => {
  */
 export const whenWritable = (directory: string, done: () => void): void =>
   rmdir(join(directory, 'no such file'), () => done());
-
-/**
- * Saves a stream atomically and durably with mode 0600. On failure, removes the temporary file and
- * rethrows.
- */
-export const saveStream = async (
-  path: string,
-  source: Readable,
-  onBytes: (bytes: number) => void = () => undefined,
-): Promise<void> => {
-  const temporary = `${path}.${randomBytes(6).toString('hex')}.part`;
-  try {
-    const target = createWriteStream(temporary, { flags: 'wx', mode: privateMode, flush: true });
-    source.on('data', (chunk: Buffer) => onBytes(chunk.length));
-    await pipeline(source, target);
-    await rename(temporary, path);
-    await syncPath(dirname(path));
-  } catch (error) {
-    await rm(temporary, { force: true });
-    throw error;
-  }
-};
 
 /** Returns a read stream and the file's size. Rejects with a system error. */
 export const openStream = async (

@@ -110,10 +110,11 @@ const createSigner = (options: OfflineAdmitOptions): Sign => {
   };
 };
 
-/** Only an earlier admission file for the same node may be overwritten. */
+/** Only an earlier admission file for the same node may be overwritten, and no link to one. */
 const requireReplaceable = (outPath: string, { name, cluster }: OfflineRequest): void => {
-  if (systemFiles.status(outPath) === undefined) return;
-  const earlier = tryReadAdmission(outPath);
+  const status = systemFiles.status(outPath);
+  if (status === undefined) return;
+  const earlier = status.kind === 'file' ? tryReadAdmission(outPath) : undefined;
   if (earlier?.name === name && earlier.cluster === cluster) return;
   throw new CodedError('already_exists', `${outPath} already exists`, {
     hint: 'Specify another file with --out FILE.',

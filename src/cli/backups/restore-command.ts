@@ -13,6 +13,7 @@ import { inform } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import { followLink, systemFiles } from '#io/file-system.ts';
+import { checkOutput } from '#io/save-output.ts';
 import { describeRestored, withReplay } from './replay-job.ts';
 import {
   clusterOption,
@@ -48,7 +49,7 @@ export const restoreCommand = clientCommand('restore')
   .option('--name <NAME>', 'this backup; with --to or --before, start from it')
   .addOption(clusterOption)
   .addOption(timelineOption)
-  .option('--output <FILE>', 'write a SQLite file, and change no cluster')
+  .option('--output <FILE>', 'write a SQLite file (- for standard output), and change no cluster')
   .addOption(identityOption)
   .addHelpText(
     'after',
@@ -81,8 +82,8 @@ export const restoreCommand = clientCommand('restore')
     const origin =
       file === undefined ? { store: findStore({ ...node, store, identity }), target } : undefined;
     if (origin !== undefined && output !== undefined) {
-      requireUnused(resolve(output), force === true);
-      return restoreFrom(origin, (path) => saveFile(path, resolve(output)), `saved to ${output}`);
+      checkOutput(output, { mayReplace: force === true });
+      return restoreFrom(origin, (path) => saveFile(path, output), `saved to ${output}`);
     }
     if (config !== undefined && server !== undefined && (data ?? named) === undefined)
       requireSameCluster(config, server);
@@ -118,16 +119,6 @@ const requireSameCluster = (other: string, server: string): void => {
   throw new CodedError('usage', `this could replace the data of ${other} or of ${server}`, {
     hint: 'Add --data with the one that you mean. Nothing was changed.',
   });
-};
-
-/** SQLite would apply an old journal or WAL to the new file, so not even `--force` allows one. */
-const requireUnused = (path: string, force: boolean): void => {
-  for (const suffix of force ? ['-wal', '-journal'] : ['', '-wal', '-journal']) {
-    if (systemFiles.status(path + suffix) === undefined) continue;
-    throw new CodedError('already_exists', `${path}${suffix} exists`, {
-      hint: `Choose another --output, or ${suffix === '' ? 'pass --force' : 'close that database'}.`,
-    });
-  }
 };
 
 const restoreFrom = (origin: StoreOrigin, use: (path: string) => Promise<void>, outcome: string) =>

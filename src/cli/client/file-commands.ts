@@ -16,12 +16,12 @@ const backup = clientCommand('backup')
     const query = [options.gzip && 'compress', options.vacuum && 'vacuum']
       .filter(Boolean)
       .join('&');
-    return withClient(options, async (client) => {
-      await saveBackup(client, `/db/backup${query && '?'}${query}`, file);
-      if (file === '-') return;
-      const { rows, digest } = await verifyBackupFile(file);
-      inform(`verified: ${rows} rows, content hash ${digest}`);
-    });
+    return withClient(options, (client) =>
+      saveBackup(client, `/db/backup${query && '?'}${query}`, file, async (download) => {
+        const { rows, digest } = await verifyBackupFile(download);
+        inform(`verified: ${rows} rows, content hash ${digest}`);
+      }),
+    );
   });
 
 const dump = clientCommand('dump')

@@ -2,12 +2,12 @@
 
 import { resolve } from 'node:path';
 import { Readable } from 'node:stream';
-import { pipeline } from 'node:stream/promises';
 import { requireCompleteFile } from '#backup/incomplete-database.ts';
 import { inform } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
-import { openStream, saveStream } from '#io/file-streams.ts';
-import { systemErrorCode, systemFiles } from '#io/file-system.ts';
+import { openStream } from '#io/file-streams.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { checkOutput, fileError, saveOutput, standardOutput } from '#io/save-output.ts';
 import { type ApiClient, workTimeoutMs } from './api-client.ts';
 
 const progressIntervalMs = 1000;
@@ -17,50 +17,35 @@ const mib = 1024 * 1024;
 const formatBytes = (bytes: number): string =>
   bytes < mib ? `${bytes} bytes` : `${(bytes / mib).toFixed(1)} MiB`;
 
-/** Converts a system error about `path` to a CodedError. Other errors are returned unchanged. */
-const fileError = (path: string, error: unknown): unknown =>
-  systemErrorCode(error) === undefined || error instanceof CodedError
-    ? error
-    : new CodedError('storage_failed', `${path}: ${(error as Error).message}`, {
-        hint: 'Check the path and its permissions; nothing was changed there.',
-        cause: error,
-      });
-
 /**
- * Downloads the API path `path` to `file`.
+ * Downloads the API path `path` to `file`. See `saveOutput` for `file` and `verify`.
  *
- * @throws CodedError, leaving no partial file
+ * @throws CodedError, leaving `file` as it was
  */
-export const saveBackup = async (client: ApiClient, path: string, file: string): Promise<void> => {
-  const response = await client.openSuccessful({ path, timeoutMs: workTimeoutMs });
-  if (file === '-') {
-    await pipeline(response.body, process.stdout, { end: false }).catch((error: unknown) => {
-      // The reader closed the pipe, as `head` does.
-      if (systemErrorCode(error) !== 'EPIPE') throw fileError('the backup', error);
-    });
-    return;
-  }
-  const target = resolve(file);
+export const saveBackup = async (
+  client: ApiClient,
+  path: string,
+  file: string,
+  verify?: (path: string) => Promise<void>,
+): Promise<void> => {
+  checkOutput(file);
+  const { body } = await client.openSuccessful({ path, timeoutMs: workTimeoutMs });
+  if (file === standardOutput) return saveOutput(file, body);
   let savedBytes = 0;
+  body.on('data', (chunk: Buffer) => {
+    savedBytes += chunk.length;
+  });
   using _progress = setInterval(
-    () => inform(`backup: ${formatBytes(savedBytes)}`),
+    () => inform(`${body.readableEnded ? 'checking' : 'backup'}: ${formatBytes(savedBytes)}`),
     progressIntervalMs,
   );
-  try {
-    await saveStream(target, response.body, (bytes) => {
-      savedBytes += bytes;
-    });
-  } catch (error) {
-    throw fileError(target, error);
-  }
-  inform(`${formatBytes(savedBytes)} saved to ${target}`);
+  await saveOutput(file, body, verify);
+  inform(`${formatBytes(savedBytes)} saved to ${resolve(file)}`);
 };
 
-/** Copies a file atomically. @throws CodedError, leaving no partial file */
+/** Copies a file with `saveOutput`. @throws CodedError, leaving `target` as it was */
 export const saveFile = async (source: string, target: string): Promise<void> =>
-  saveStream(target, (await openStream(source)).stream).catch((error: unknown) => {
-    throw fileError(target, error);
-  });
+  saveOutput(target, (await openStream(source)).stream);
 
 /** Limits the server's message when it is quoted in an error. */
 const messageCharactersMax = 500;

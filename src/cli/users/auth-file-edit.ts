@@ -16,6 +16,7 @@ import { closestName } from '#config/spelling.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
+import { followLink } from '#io/file-system.ts';
 import { writeFileAtomically, writeNewFile } from '#io/write-file-atomically.ts';
 
 export const authFileOption = new Option('--file <FILE>', 'the auth file');
@@ -85,7 +86,8 @@ export const editUsers = (
     parseAuthFile(before, lenientRules);
     const after = formatUsers(change(parseUsers(before)));
     if (readAuthFile(path) !== before) continue;
-    writeFileAtomically({ path, content: Buffer.from(after) }, systemEffects);
+    // Replacing a link would leave the old users in the file that a node may read.
+    writeFileAtomically({ path: followLink(path), content: Buffer.from(after) }, systemEffects);
     return;
   }
   throw new CodedError('storage_failed', `${path} keeps being modified`, {

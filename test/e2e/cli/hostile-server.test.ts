@@ -1,8 +1,8 @@
-// Nothing that a server sends can control the operator's terminal.
+// Nothing that a server sends can control the operator's terminal, or destroy a good backup.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
-import { writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
@@ -54,4 +54,14 @@ test('a dump is escaped on a terminal, and exact in a pipe', requires('script'),
   const command = [process.execPath, stockadeProgram, ...args].join(' ');
   const { stdout } = await promisify(execFile)('script', ['-qfec', command, '/dev/null']);
   assert.equal(stdout, escaped);
+});
+
+test('a download that is no database leaves the previous backup', async (t) => {
+  const directory = temporaryDirectory(t);
+  const file = join(directory, 'backup.sqlite');
+  writeFileSync(file, 'previous');
+  const { code } = await stockade(['backup', file, ...(await serve(t, 200, '<html>'))]);
+  assert.notEqual(code, 0);
+  assert.equal(readFileSync(file, 'utf8'), 'previous');
+  assert.deepEqual(readdirSync(directory), ['backup.sqlite']);
 });

@@ -54,6 +54,7 @@ export function* encodeCommandSliced(command: Command): Sliced<Buffer> {
     idempotency: idempotency && checkedIdempotency(idempotency),
     interactive: interactive && interactiveFields(interactive),
     foreignKeys: command.foreignKeys,
+    restrictsDrop: command.restrictsDrop,
   };
   return isLong(statements)
     ? yield* encodeProtoSliced(CommandSchema, fields)
@@ -96,6 +97,7 @@ export const decodeCommand = (input: Uint8Array): Command => {
   if (idempotency) command.idempotency = checkedIdempotency(idempotency);
   if (interactive) command.interactive = interactiveFrom(interactive);
   if (foreignKeys !== undefined) command.foreignKeys = foreignKeys;
+  if (message.restrictsDrop) command.restrictsDrop = true;
   return command;
 };
 

@@ -78,6 +78,11 @@ export interface Command extends Sql {
   readonly interactive?: Interactive;
   /** PRAGMA foreign_keys at the start of the request. Absent: the cluster's setting. */
   readonly foreignKeys?: boolean | undefined;
+  /**
+   * Like PostgreSQL's RESTRICT: the leader refuses the command if its last statement is a DROP
+   * TABLE that would change the rows of another table.
+   */
+  readonly restrictsDrop?: boolean | undefined;
 }
 
 /**

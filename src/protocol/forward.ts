@@ -123,6 +123,8 @@ export interface ForwardRequest extends Sql, SqlOverrides {
   /** Empty unless this is a step of an open transaction, or continues a result. */
   readonly transactionId: string;
   readonly claim?: BatonClaim | undefined;
+  /** See `Command.restrictsDrop`. */
+  readonly restrictsDrop?: boolean | undefined;
 }
 
 /** The leader's response, from which the follower builds the HTTP response. */

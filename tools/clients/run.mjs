@@ -26,6 +26,8 @@ const versions = {
   'libsql-client-go': 'v0.0.0-20260528064733-9d5d30a29a60',
   pyrqlite: '2.2.3',
   'sqlalchemy-rqlite': '2.0',
+  goose: 'v3.30.2',
+  gorm: 'v1.31.2',
   gorqlite: 'v0.0.0-20261020015727-7224ce2bd419',
   'rqlite-client': '1.0.0',
 };
@@ -153,18 +155,19 @@ const checkPython = async () => {
 
 /**
  * @param {keyof typeof versions} name
- * @param {string} importPath
+ * @param {string[]} packages with their versions
  * @param {(url: URL) => string[]} argumentsFor
  */
-const checkGoClient = (name, importPath, argumentsFor) => {
+const checkGoClient = (name, packages, argumentsFor) => {
   cpSync(join(here, name), join(directory, name), { recursive: true });
+  // With cgo, GORM's dialect would compile a copy of SQLite that the check never uses.
   /** @type {Command} */
-  const go = ['go', '-C', name];
+  const go = ['env', 'CGO_ENABLED=0', 'go', '-C', name];
   return checkClient(
     name,
     [
       [...go, 'mod', 'init', 'check'],
-      [...go, 'get', `${importPath}@${versions[name]}`],
+      [...go, 'get', ...packages],
       [...go, 'build', '-o', 'check', '.'],
     ],
     (url) => [join(directory, name, 'check'), ...argumentsFor(url)],
@@ -172,12 +175,16 @@ const checkGoClient = (name, importPath, argumentsFor) => {
 };
 
 const checkGo = async () => {
-  await checkGoClient('gorqlite', 'github.com/rqlite/gorqlite', (url) => [url.href]);
-  await checkGoClient(
-    'libsql-client-go',
-    'github.com/tursodatabase/libsql-client-go/libsql',
-    (url) => [url.origin, token],
-  );
+  const gorqlite = `github.com/rqlite/gorqlite@${versions.gorqlite}`;
+  await checkGoClient('gorqlite', [gorqlite], (url) => [url.href]);
+  const libsql = `github.com/tursodatabase/libsql-client-go/libsql@${versions['libsql-client-go']}`;
+  /** @param {URL} url */
+  const withToken = (url) => [url.origin, token];
+  await checkGoClient('libsql-client-go', [libsql], withToken);
+  const goose = `github.com/pressly/goose/v3@${versions.goose}`;
+  await checkGoClient('goose', [libsql, goose], withToken);
+  const gorm = [`gorm.io/gorm@${versions.gorm}`, 'gorm.io/driver/sqlite@v1.6.0'];
+  await checkGoClient('gorm', [libsql, ...gorm], withToken);
 };
 
 const checkJavaScript = async () => {

@@ -14,11 +14,16 @@ export interface DroppedParents {
 
 export const noDroppedParents: DroppedParents = { losses: [], renames: [] };
 
-/** The keys with an ON DELETE action that refer to a table, each with a test for being in use. */
-const keysSql = `SELECT s.name, group_concat(format('"%w" NOTNULL', k."from"), ' AND ')
-  FROM main.sqlite_schema s, temp.pragma_foreign_key_list(s.name, 'main') k
+/**
+ * The keys with an ON DELETE action that refer to a table, each with the condition that joins the
+ * parent `p` to the child `c`. A key that names no columns refers to the primary key.
+ */
+const keysSql = `SELECT s.name, group_concat(format('p."%w" = c."%w"', x.name, k."from"), ' AND ')
+  FROM main.sqlite_schema s, temp.pragma_foreign_key_list(s.name, 'main') k,
+    temp.pragma_table_xinfo(:parent, 'main') x
   WHERE s.type = 'table' AND s.sql LIKE '%references%' AND lower(k."table") = :parent
     AND lower(s.name) <> :parent AND k.on_delete IN ('CASCADE', 'SET NULL', 'SET DEFAULT')
+    AND coalesce(lower(x.name) = lower(k."to"), x.pk = k.seq + 1)
   GROUP BY s.name, k.id`;
 
 /** Call it before a statement runs. Returns the state for the case that it succeeds. */
@@ -45,8 +50,14 @@ export const droppedParentsAfter = (
   return { ...before, losses: [...before.losses.filter(({ child }) => child !== last), ...losses] };
 };
 
-const advice =
-  "send PRAGMA foreign_keys=OFF before BEGIN, in the same request or stream: use migrate() in @libsql/client, executescript('PRAGMA foreign_keys=OFF; BEGIN') in Python, and in Alembic call that on op.get_bind().connection at the start of upgrade()";
+/** Most clients give each call a stream of its own, so their users may have sent the pragma. */
+export const rebuildAdvice = [
+  'send PRAGMA foreign_keys=OFF before BEGIN, in the same request or stream, because a pool of connections forgets it:',
+  'use migrate() in @libsql/client,',
+  "executescript('PRAGMA foreign_keys=OFF; BEGIN') in Python, and in Alembic call that on op.get_bind().connection at the start of upgrade();",
+  'in Go use one Exec or one db.Conn, in goose NO TRANSACTION with one StatementBegin and StatementEnd around it all,',
+  'and in GORM send the pragma and migrate inside db.Connection()',
+].join(' ');
 
 /** Call it after a statement has succeeded. Returns why its transaction must be rolled back. */
 export const findRebuildError = (
@@ -60,7 +71,7 @@ export const findRebuildError = (
   const cleanup = copy === undefined ? '' : `DROP TABLE IF EXISTS ${quoteName(copy)}, then `;
   return {
     code: 'SQLITE_CONSTRAINT_FOREIGNKEY',
-    message: `replacing the table ${loss.parent} would have deleted or changed rows of ${loss.child} through a foreign key, so the transaction was rolled back; ${cleanup}${advice}`,
+    message: `replacing the table ${loss.parent} would have deleted or changed rows of ${loss.child} through a foreign key, so the transaction was rolled back; ${cleanup}${rebuildAdvice}`,
   };
 };
 
@@ -73,8 +84,9 @@ const childrenInUse = (engine: Engine, parent: string): readonly string[] =>
   engine
     .prepare(keysSql)
     .all({ anonymous: [], named: { parent } }, false)
-    .filter(([child, isInUse]) => {
-      const query = `SELECT 1 FROM main.${quoteName(String(child))} WHERE ${String(isInUse)} LIMIT 1`;
+    .filter(([child, refersToParent]) => {
+      const tables = `main.${quoteName(String(child))} c, main.${quoteName(parent)} p`;
+      const query = `SELECT 1 FROM ${tables} WHERE ${String(refersToParent)} LIMIT 1`;
       return engine.value(query) === 1;
     })
     .map(([child]) => foldCase(String(child)));

@@ -209,9 +209,13 @@ export class StatementRunner {
   }
 
   /** See dropped-parents.ts. */
-  droppedParentsAfter(before: DroppedParents, parsed: ParsedStatement): DroppedParents {
+  droppedParentsAfter(
+    before: DroppedParents,
+    parsed: ParsedStatement,
+    keysEnforced = this.keys.enforced,
+  ): DroppedParents {
     const after = ignoreStatementError(() =>
-      droppedParentsAfter(this.#engine, before, parsed, this.keys.enforced),
+      droppedParentsAfter(this.#engine, before, parsed, keysEnforced),
     );
     return after ?? before;
   }

@@ -60,8 +60,10 @@ export function* withCounters(
   const pace = new Pace();
   if (parts !== undefined) {
     const replaced: ClassifiedSql[] = [];
+    let source = changesFrom;
     for (const part of parts) {
-      replaced.push({ ...part, text: yield* withCounters(part, counters, 'connection') });
+      replaced.push({ ...part, text: yield* withCounters(part, counters, source) });
+      if (mayChangeRows(part)) source = 'connection';
       if (pace.isDue(part.text.length)) yield;
     }
     return joinStatements(replaced).text;
@@ -127,6 +129,10 @@ const replacementOf = (name: string, call: string, counters: StreamCounters): st
  */
 export const withOriginalColumnNames = (cols: string): string => cols.replace(replacedCall, '$1$2');
 
+/** Whether a statement, or a part of a script, sets changes(). */
+export const mayChangeRows = (sql: ClassifiedSql): boolean =>
+  sql.kind === 'write' && (sql.parts?.some(mayChangeRows) ?? dataVerbs.has(firstKeyword(sql)));
+
 /** The counters after a statement has run. */
 export const countersAfter = (
   before: StreamCounters,
@@ -134,8 +140,7 @@ export const countersAfter = (
   result: Output,
 ): StreamCounters => {
   const isScript = sql.parts !== undefined;
-  const mayChangeRows = sql.kind === 'write' && (isScript || dataVerbs.has(firstKeyword(sql)));
-  if (!mayChangeRows) return before;
+  if (!mayChangeRows(sql)) return before;
   const isFailure = result instanceof Failure;
   // A script, or a write whose result was too large, may have inserted rows without reporting a
   // rowid. The previous rowid would then name the wrong row, so it is reset to 0.

@@ -219,7 +219,7 @@ export class Interpreter {
     if (statement instanceof Failure) return yield statement;
     if (closesNext && disablesForeignKeys(statement.sql)) return yield foreignKeysOffIneffective;
     let hasBegun = false;
-    const outputs = this.#stream.execute(statement);
+    const outputs = this.#stream.executeAlone(statement);
     const wanted = source.wantRows ? outputs : this.#applyWantRows(outputs, [source]);
     for await (const output of wanted) {
       if (output instanceof Failure) {
@@ -300,7 +300,7 @@ export class Interpreter {
       const first = outcomes.length;
       const transaction = this.#stream.isAutocommit ? batchTransactionAt(steps, first) : undefined;
       const next = stepAfterBegin(steps, first);
-      let outputs = this.#outputsOf(step, next, transaction);
+      let outputs = this.#outputsOf(step, next, transaction, steps.length);
       if (transaction !== undefined) outputs = this.#applyWantRows(outputs, transaction.steps);
       else if (next !== undefined || !step.wantRows)
         outputs = this.#applyWantRows(outputs, steps.slice(first, first + 2));
@@ -329,8 +329,11 @@ export class Interpreter {
     { statement }: BoundStep,
     next: BoundSql | undefined,
     transaction: BatchTransaction | undefined,
+    stepCount: number,
   ): Outputs {
     if (statement instanceof Failure) return [statement];
+    // The clients for Python and Rust send a single statement as a batch of one step.
+    if (stepCount === 1) return this.#stream.executeAlone(statement);
     if (transaction === undefined)
       return next ? this.#stream.beginWith(statement, next) : this.#stream.execute(statement);
     const statements = transaction.steps.slice(1, -1).map((step) => step.statement);

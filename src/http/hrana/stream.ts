@@ -23,7 +23,9 @@ import type { WriteRefusal } from '#protocol/write-request.ts';
 import {
   type Baton,
   type CarriedTransaction,
+  chosenForeignKeys,
   fitsInBaton,
+  hasDefaultForeignKeys,
   type IdleState,
   initialPragmas,
 } from './batons.ts';
@@ -31,6 +33,7 @@ import {
   type ChangesSource,
   countersAfter,
   initialCounters,
+  mayChangeRows,
   type StreamCounters,
   withCounters,
   withOriginalColumnNames,
@@ -44,6 +47,8 @@ import { type ClassifiedSql, firstKeyword, noOperation } from './sql-text.ts';
 export interface BoundSql {
   readonly sql: ClassifiedSql;
   readonly args: readonly Value[];
+  /** See `executeAlone`. */
+  readonly restrictsDrop?: true;
 }
 
 /** Values for `for await`. A single value comes in an array, which costs less than a generator. */
@@ -54,6 +59,8 @@ interface Transaction {
   readonly readOnly: boolean;
   /** total_changes() at BEGIN. */
   readonly totalBefore: string;
+  /** A script reports only its last statement, so the counters may have missed its changes. */
+  readonly hasRunScript?: boolean | undefined;
   /** The token for the next baton. Absent while that is still `firstBatonToken`. */
   readonly token?: string;
 }
@@ -117,6 +124,7 @@ interface SendOptions {
   readonly atomic?: boolean;
   /** See `DataClient.send`. */
   readonly hasUserLevel?: boolean;
+  /** For the first statement. After one that changes rows, the connection has the value. */
   readonly changesFrom?: ChangesSource;
 }
 
@@ -212,9 +220,9 @@ export class Stream {
   }
 
   static #carriedIn(client: DataClient, carried: CarriedTransaction): Stream {
-    const { id, token, totalBefore, pragmas, counters } = carried;
+    const { id, token, totalBefore, hasRunScript, pragmas, counters } = carried;
     const nextToken = randomUUID();
-    const transaction = { id, readOnly: false, totalBefore, token: nextToken };
+    const transaction = { id, readOnly: false, totalBefore, hasRunScript, token: nextToken };
     const stored = carried.stored.map((text) => [text.id, text.sql] as const);
     const stream = new Stream(client, { pragmas, counters, stored, transaction });
     stream.#claim = { token, nextToken, repeatsCommit: false };
@@ -296,11 +304,19 @@ export class Stream {
   /** Undefined unless the stream holds the writer, and a baton can carry all of its state. */
   #transactionBaton(): Baton | undefined {
     if (this.#state.kind !== 'open' || !this.#client.mayIssueTransactionBatons) return undefined;
-    const { id, readOnly, totalBefore, token = firstBatonToken } = this.#state.transaction;
+    const {
+      id,
+      readOnly,
+      totalBefore,
+      hasRunScript,
+      token = firstBatonToken,
+    } = this.#state.transaction;
     if (readOnly) return undefined;
     const stored = Array.from(this.#storedTexts, ([sqlId, sql]) => ({ id: sqlId, sql }));
     const pragmas = [...this.#pragmas];
-    const transaction = { id, token, totalBefore, pragmas, counters: this.#counters, stored };
+    const counters = this.#counters;
+    const transaction: CarriedTransaction = { id, token, totalBefore, pragmas, counters, stored };
+    if (hasRunScript) transaction.hasRunScript = true;
     return fitsInBaton(transaction) ? { transaction } : undefined;
   }
 
@@ -427,6 +443,21 @@ export class Stream {
   }
 
   /**
+   * Like `execute`, for a statement that is not part of a script or batch. A DROP TABLE may then
+   * belong to a rebuild whose `PRAGMA foreign_keys=OFF` went to another stream of the client's
+   * pool, so it must not change child rows unless this stream has asked for foreign keys.
+   */
+  executeAlone(statement: BoundSql): Series<Output> {
+    const isRestricted =
+      statement.sql.kind === 'write' &&
+      this.isAutocommit &&
+      firstKeyword(statement.sql) === 'DROP' &&
+      this.#client.hasLibsqlDefaults &&
+      hasDefaultForeignKeys(this.#pragmas);
+    return this.execute(isRestricted ? { ...statement, restrictsDrop: true } : statement);
+  }
+
+  /**
    * Runs a BEGIN that takes the writer and, if it can, the statement after it in the same call.
    * Yields the output of BEGIN, and that of `first` only if it has run.
    */
@@ -439,8 +470,7 @@ export class Stream {
   }
 
   async #beginAndRun(first: BoundSql): Promise<readonly Output[]> {
-    const changesFrom = this.#counters.changes === '0' ? 'connection' : 'stream';
-    const reply = await this.#send('transaction-open', [first], { changesFrom });
+    const reply = await this.#send('transaction-open', [first]);
     if (reply.kind === 'refused') return [this.#abort(beginFailure(reply))];
     const { json, error } = reply;
     // The first line describes the transaction. The statement's result follows only if it has run,
@@ -582,7 +612,9 @@ export class Stream {
       name === 'foreign_keys' && !isOn ? this.#client.checkForeignKeysOff() : undefined;
     if (denial !== undefined) return denial;
     const others = this.#pragmas.filter((other) => other !== name);
-    this.#pragmas = isOn ? [...others, name] : others;
+    this.#pragmas = isOn
+      ? others.concat(name === 'foreign_keys' ? chosenForeignKeys : name)
+      : others;
     return emptyOutput;
   }
 
@@ -607,7 +639,8 @@ export class Stream {
   }
 
   /** Converts statements for the data service, with the stream's pragmas and counters filled in. */
-  *#translateAll(bound: readonly BoundSql[], changesFrom: ChangesSource): Sliced<Sql> {
+  *#translateAll(bound: readonly BoundSql[], firstSource: ChangesSource): Sliced<Sql> {
+    let changesFrom = firstSource;
     const { rowid, changes, total } = this.#counters;
     const counters = { rowid, changes, total: this.#transaction?.totalBefore ?? total };
     // A batch can name one large stored text many times, which should be rewritten only once.
@@ -622,6 +655,10 @@ export class Stream {
       else textIndex ??= table.indexOf(yield* withCounters(sql, counters, changesFrom));
       indexes.set(sql, textIndex);
       statements.push({ text: textIndex, positional: args, named: [] });
+      if (changesFrom === 'stream' && statements.length < bound.length && mayChangeRows(sql)) {
+        changesFrom = 'connection';
+        indexes.clear();
+      }
       const estimatedTokens = sql.text.length >> 2;
       if (pace.isDue(1 + estimatedTokens)) yield;
     }
@@ -667,8 +704,7 @@ export class Stream {
     atomic: boolean,
   ): Promise<readonly Output[] | Failure> {
     const pragmas = this.#pragmaStatements();
-    const changesFrom = changesSourceFor(statements);
-    const reply = await this.#send('request', pragmas.concat(statements), { atomic, changesFrom });
+    const reply = await this.#send('request', pragmas.concat(statements), { atomic });
     this.#endTransaction();
     if (reply.kind === 'refused')
       return reply.applied === 'unknown' ? this.#outcomeUnknown(reply) : writeFailure(reply);
@@ -692,7 +728,7 @@ export class Stream {
   async #runStep(statement: BoundSql): Promise<Output> {
     // Until the transaction changes a row, its connection does not know the stream's changes().
     const isUnchanged = this.#counters.total === this.#transaction?.totalBefore;
-    const changesFrom = isUnchanged && this.#counters.changes !== '0' ? 'stream' : 'connection';
+    const changesFrom = isUnchanged && !this.#transaction?.hasRunScript ? 'stream' : 'connection';
     const reply = await this.#send('transaction-run', [statement], { changesFrom });
     if (reply.kind === 'refused') return this.#handleStepRefusal(reply);
     return this.#outputOfStep(statement.sql, reply.json, reply.error);
@@ -701,6 +737,10 @@ export class Stream {
   async #outputOfStep(sql: ClassifiedSql, json: Buffer, error: string): Promise<Output> {
     const output = onlyOutputOf(await this.#outputsOf(json, sql.kind === 'write'));
     this.#counters = countersAfter(this.#counters, sql, output);
+    if (this.#state.kind === 'open' && sql.parts?.some(mayChangeRows)) {
+      const transaction = { ...this.#state.transaction, hasRunScript: true };
+      this.#state = { ...this.#state, transaction };
+    }
     // SQL errors are in `output`. A step has an error of its own only after one like OR ROLLBACK.
     const hasEndedTransaction = error !== '';
     if (hasEndedTransaction) this.#endTransaction({ kind: 'failed', reason: rolledBack });
@@ -864,21 +904,33 @@ export class Stream {
   #send(
     kind: SqlRequest['kind'],
     bound: readonly BoundSql[],
-    {
-      atomic = false,
-      hasUserLevel = false,
-      changesFrom = changesSourceFor(bound),
-    }: SendOptions = {},
+    { atomic = false, hasUserLevel = false, changesFrom = 'stream' }: SendOptions = {},
   ): Promise<DataReply> {
     const translation = this.#client.inSlices(this.#translateAll(bound, changesFrom));
-    return andThen(translation, (sql) => this.#sendSql(kind, sql, atomic, hasUserLevel));
+    return andThen(translation, (sql) =>
+      this.#sendSql(kind, sql, atomic, hasUserLevel, bound.at(-1)?.restrictsDrop),
+    );
   }
 
-  #sendSql(kind: SqlRequest['kind'], sql: Sql, transaction: boolean, hasUserLevel: boolean) {
+  #sendSql(
+    kind: SqlRequest['kind'],
+    sql: Sql,
+    transaction: boolean,
+    hasUserLevel: boolean,
+    restrictsDrop?: true,
+  ) {
     const { texts, statements } = sql;
     const transactionId = this.#transaction?.id;
     const foreignKeys = this.#foreignKeysOverride;
-    const request = { kind, texts, statements, transaction, transactionId, foreignKeys };
+    const request = {
+      kind,
+      texts,
+      statements,
+      transaction,
+      transactionId,
+      foreignKeys,
+      restrictsDrop,
+    };
     return this.#claim === undefined
       ? this.#client.send(request, hasUserLevel)
       : this.#sendWithClaim(request);
@@ -896,10 +948,6 @@ export class Stream {
 
 const onlyOutputOf = (results: readonly Output[] | Failure): Output =>
   results instanceof Failure ? results : (results[0] ?? emptyOutput);
-
-/** Statements of one call share a connection, where changes() must report the preceding one. */
-const changesSourceFor = (statements: readonly BoundSql[]): ChangesSource =>
-  statements.length === 1 ? 'stream' : 'connection';
 
 /**
  * Whether the leader is likely to run a statement with BEGIN. An estimate of the size is enough:

@@ -32,6 +32,7 @@ export const messageOf = (
     claim: claimOf(request),
     idempotencyKey: 'idempotencyKey' in request ? (request.idempotencyKey ?? '') : '',
     foreignKeys: 'foreignKeys' in request ? request.foreignKeys : undefined,
+    restrictsDrop: 'restrictsDrop' in request ? request.restrictsDrop : undefined,
     doubleQuotedStrings: options.doubleQuotedStrings,
     render: options.render,
     level,
@@ -90,6 +91,7 @@ const unflatten = (message: ForwardRequest): DataRequest | undefined => {
         claim,
         idempotencyKey,
         foreignKeys,
+        restrictsDrop: message.restrictsDrop,
       };
     case 'load-step':
       if (first instanceof Uint8Array) return { kind, step: decodeLoadStep(first) };

@@ -115,7 +115,11 @@ export const proposeLoadStep = async (
 export const commandOf = (
   { user, requestId }: Caller,
   sql: Pick<AuthorizedSql, 'texts' | 'statements' | 'schemaIndex' | 'access'>,
-  { transaction = false, foreignKeys }: Pick<SqlRequest, 'transaction' | 'foreignKeys'>,
+  {
+    transaction = false,
+    foreignKeys,
+    restrictsDrop,
+  }: Pick<SqlRequest, 'transaction' | 'foreignKeys' | 'restrictsDrop'>,
   idempotency?: Idempotency,
 ): Buffer | Promise<Buffer> =>
   inSlices(
@@ -129,6 +133,7 @@ export const commandOf = (
       requestId,
       transaction,
       foreignKeys,
+      restrictsDrop,
       idempotency,
     }),
   );

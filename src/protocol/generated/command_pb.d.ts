@@ -55,6 +55,7 @@ export interface Command {
   idempotency: Idempotency | null;
   interactive: Interactive | null;
   foreignKeys?: boolean;
+  restrictsDrop?: boolean;
 }
 
 export declare const CommandSchema: Schema<Command>;

@@ -136,6 +136,11 @@ const descriptor = {
          "oneof": [
           "foreignKeys"
          ]
+        },
+        "_restrictsDrop": {
+         "oneof": [
+          "restrictsDrop"
+         ]
         }
        },
        "fields": {
@@ -182,6 +187,14 @@ const descriptor = {
          "type": "bool",
          "id": 11,
          "protoName": "foreign_keys",
+         "options": {
+          "proto3_optional": true
+         }
+        },
+        "restrictsDrop": {
+         "type": "bool",
+         "id": 15,
+         "protoName": "restricts_drop",
          "options": {
           "proto3_optional": true
          }

@@ -21,6 +21,7 @@ export interface ForwardRequest {
   doubleQuotedStrings?: boolean;
   tokenId: string;
   claim: BatonClaim | null;
+  restrictsDrop?: boolean;
 }
 
 export declare const ForwardRequestSchema: Schema<ForwardRequest>;
@@ -103,6 +104,7 @@ export interface Command {
   idempotency: Idempotency | null;
   interactive: Interactive | null;
   foreignKeys?: boolean;
+  restrictsDrop?: boolean;
 }
 
 export interface Maintenance {

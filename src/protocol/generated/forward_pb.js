@@ -16,6 +16,11 @@ const descriptor = {
          "oneof": [
           "doubleQuotedStrings"
          ]
+        },
+        "_restrictsDrop": {
+         "oneof": [
+          "restrictsDrop"
+         ]
         }
        },
        "fields": {
@@ -106,6 +111,14 @@ const descriptor = {
         "claim": {
          "type": "BatonClaim",
          "id": 20
+        },
+        "restrictsDrop": {
+         "type": "bool",
+         "id": 21,
+         "protoName": "restricts_drop",
+         "options": {
+          "proto3_optional": true
+         }
         }
        },
        "nested": {
@@ -356,6 +369,11 @@ const descriptor = {
          "oneof": [
           "foreignKeys"
          ]
+        },
+        "_restrictsDrop": {
+         "oneof": [
+          "restrictsDrop"
+         ]
         }
        },
        "fields": {
@@ -402,6 +420,14 @@ const descriptor = {
          "type": "bool",
          "id": 11,
          "protoName": "foreign_keys",
+         "options": {
+          "proto3_optional": true
+         }
+        },
+        "restrictsDrop": {
+         "type": "bool",
+         "id": 15,
+         "protoName": "restricts_drop",
          "options": {
           "proto3_optional": true
          }

@@ -403,6 +403,8 @@ test('last_insert_rowid(), changes() and total_changes() follow a stream as they
     [insert(-5)],
     ['CREATE TABLE log(id INTEGER PRIMARY KEY, seen DEFAULT (last_insert_rowid()))'],
     ['INSERT INTO log(seen) VALUES (last_insert_rowid()), (changes())'],
+    ['UPDATE parent SET v = v WHERE 0', 'BEGIN'],
+    ['COMMIT'],
     ['UPDATE parent SET v = v'],
     ['BEGIN', 'INSERT INTO log VALUES (20, last_insert_rowid())', 'COMMIT'],
     ['BEGIN', 'UPDATE log SET seen = 1'],
@@ -423,6 +425,62 @@ test('last_insert_rowid(), changes() and total_changes() follow a stream as they
   const log = "SELECT group_concat(seen) || sql FROM log, sqlite_schema WHERE name = 'log'";
   assert.equal(await db.value(log), local.prepare(log).pluck().get());
   assert.equal(await connect().value(counters), '0 changes() 0 0');
+});
+
+test('changes() is that of the last write, however statements are grouped into calls', async (context) => {
+  const db = (await open(context, '')).connect();
+  await db.run('CREATE TABLE two AS VALUES (1), (2)', 'CREATE TABLE seen(n)');
+  const record = 'INSERT INTO seen VALUES (changes())';
+  const script = (...texts: string[]) => ({ type: 'sequence', sql: texts.join(';') });
+  const steps = ['BEGIN', record, record, 'COMMIT'].map((sql) => ({ stmt: { sql } }));
+  for (const count of [0, 2]) {
+    const update = `UPDATE two SET column1 = 1 WHERE ${count}`;
+    for (const requests of [
+      [execute(update), batch(['SELECT 1', record, record])],
+      [execute(update), script(record, record)],
+      [execute(update), { type: 'batch', batch: { steps } }],
+      [script('BEGIN', update, 'SELECT 1'), script(record, record, 'COMMIT')],
+    ]) {
+      await db.run('DELETE FROM seen');
+      for (const request of requests) await db.send(request);
+      const seen = await db.value('SELECT group_concat(n) FROM seen');
+      assert.equal(seen, `${count},1`, JSON.stringify(requests));
+    }
+  }
+});
+
+test('a lone DROP TABLE changes child rows only on a stream that has turned foreign keys on', async (context) => {
+  const { connect } = await open(context, '');
+  const drop = 'DROP TABLE IF EXISTS main."P"';
+  const oneStep = { type: 'batch', batch: { steps: [{ stmt: { sql: `/**/ ${drop};` } }] } };
+  const attempt = async (key: string, value: string, ...requests: object[]): Promise<string> => {
+    const sql = `PRAGMA foreign_keys=OFF; DROP TABLE IF EXISTS p; DROP TABLE IF EXISTS c;
+      CREATE TABLE p(id INTEGER PRIMARY KEY, up UNIQUE REFERENCES p ON DELETE CASCADE);
+      CREATE TABLE c(p REFERENCES ${key}); INSERT INTO p VALUES (1, 1); INSERT INTO c VALUES (${value})`;
+    assert.deepEqual(codesOf(await connect().send({ type: 'sequence', sql })), ['ok']);
+    const db = connect();
+    const codes: string[] = [];
+    for (const request of requests) codes.push(...codesOf(await db.send(request)));
+    return `${codes.at(-1)} ${String(await db.value('SELECT count(p) FROM c'))}`;
+  };
+  const cascade = 'p ON DELETE CASCADE';
+  for (const key of [cascade, 'P(UP) ON DELETE SET NULL', 'p(id) ON DELETE SET DEFAULT'])
+    assert.equal(await attempt(key, '1', execute(drop)), 'SQLITE_AUTH 1');
+  const [refusal] = await connect().send(execute(drop));
+  assert.match(refusal?.error?.message ?? '', /rows of c.*on purpose.*goose.*GORM.*Connection/);
+  for (const [value, expected, ...requests] of [
+    ['1', 'SQLITE_AUTH 1', oneStep],
+    ['1', 'SQLITE_AUTH 1', execute('PRAGMA recursive_triggers=ON'), execute(drop)],
+    ['NULL', 'ok 0', execute(drop)],
+    ['99', 'ok 1', execute(drop)],
+    ['1', 'ok 1', execute('PRAGMA foreign_keys=OFF'), execute(drop)],
+    ['1', 'ok 0', execute('PRAGMA foreign_keys=ON'), execute(drop)],
+    ['1', 'ok 0', execute('BEGIN'), execute(drop), execute('COMMIT')],
+    ['1', 'ok 0', batch([drop])],
+    ['1', 'ok 0', { type: 'sequence', sql: drop }],
+  ] as const) {
+    assert.equal(await attempt(cascade, value, ...requests), expected, JSON.stringify(requests));
+  }
 });
 
 test("describe sees a transaction's tables and runs nothing", async (context) => {

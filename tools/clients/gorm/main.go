@@ -1,0 +1,79 @@
+// Checks GORM, and that its migrations keep child rows. Arguments: URL TOKEN.
+package main
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	_ "github.com/tursodatabase/libsql-client-go/libsql"
+	"gorm.io/driver/sqlite"
+	"gorm.io/gorm"
+	"gorm.io/gorm/logger"
+)
+
+func check(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
+
+func expect(holds bool, what ...any) {
+	if !holds {
+		panic(fmt.Sprint("failed: ", what))
+	}
+}
+
+type Pet struct {
+	ID      uint
+	OwnerID uint
+}
+
+type Owner struct {
+	ID   uint
+	Name string
+	Pets []Pet `gorm:"constraint:OnDelete:CASCADE"`
+}
+
+func main() {
+	dsn := os.Args[1] + "?authToken=" + os.Args[2]
+	dialect := sqlite.New(sqlite.Config{DriverName: "libsql", DSN: dsn})
+	db, err := gorm.Open(dialect, &gorm.Config{Logger: logger.Discard})
+	check(err)
+	pets := func() (count int64) {
+		check(db.Model(&Pet{}).Count(&count).Error)
+		return count
+	}
+	check(db.AutoMigrate(&Owner{}, &Pet{}))
+	check(db.Create(&Owner{Name: "Ada", Pets: []Pet{{}, {}}}).Error)
+	err = db.Transaction(func(tx *gorm.DB) error {
+		check(tx.Delete(&Owner{ID: 1}).Error)
+		return errors.New("undo")
+	})
+	expect(err != nil && pets() == 2, "rollback")
+
+	// The next version of the model, for which GORM rebuilds the table.
+	type Owner struct {
+		ID   uint
+		Name string `gorm:"default:nobody;check:name <> ''"`
+	}
+	for _, err := range []error{db.AutoMigrate(&Owner{}), db.Migrator().DropTable(&Owner{})} {
+		expect(err != nil && strings.Contains(err.Error(), "db.Connection()"), "advice", err)
+	}
+	err = db.Connection(func(conn *gorm.DB) error {
+		conn = conn.Session(&gorm.Session{})
+		if err := conn.Exec("PRAGMA foreign_keys=OFF").Error; err != nil {
+			return err
+		}
+		defer conn.Exec("PRAGMA foreign_keys=ON")
+		return conn.AutoMigrate(&Owner{})
+	})
+	check(err)
+	expect(db.Exec("UPDATE owners SET name = ''").Error != nil, "the table is rebuilt")
+	expect(pets() == 2, "child rows stay")
+
+	check(db.Delete(&Owner{ID: 1}).Error)
+	expect(pets() == 0, "cascade")
+	fmt.Println("gorm: all checks passed")
+}

@@ -27,6 +27,7 @@ export const layers: readonly string[] = [
   'protocol',
   'confinement',
   'ipc',
+  'configured-files',
   'telemetry',
   'log',
   'tls',
@@ -94,7 +95,10 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'fastify', only: ['http/'] },
   { module: '@fastify/', only: ['http/'] },
   { module: 'node-forge', only: ['tls/build-certificate.ts', 'certs-tool/'] },
-  { module: 'node:timers/promises', only: ['cluster/renewal/', 'http/', 'server/', 'certs-tool/'] },
+  {
+    module: 'node:timers/promises',
+    only: ['cluster/renewal/', 'http/', 'server/', 'certs-tool/', 'telemetry/log-sink.ts'],
+  },
   { module: 'age-encryption', only: ['backup/encryption.ts'] },
   { module: 'bcryptjs', only: ['auth/'] },
   { module: 'jose', only: ['auth/jwt/'] },
@@ -120,9 +124,16 @@ export const moduleRules: readonly ModuleRule[] = [
   // The disk. certs-tool reads only standard input itself.
   {
     module: 'node:fs',
-    only: ['io/', 'confinement/', 'db/writer/marker.ts', 'certs-tool/commands/options.ts'],
+    only: [
+      'io/',
+      'confinement/',
+      'configured-files/file-copies.ts',
+      'telemetry/log-sink.ts',
+      'db/writer/marker.ts',
+      'certs-tool/commands/options.ts',
+    ],
   },
-  { module: 'node:fs/promises', only: ['io/'] },
+  { module: 'node:fs/promises', only: ['io/', 'configured-files/file-copies.ts'] },
   // The network. TLS policy lives in tls; cli is an ordinary HTTPS client.
   { module: 'node:tls', only: ['tls/', 'auth/jwt/', 'transport/', 'cluster/', 'http/', 'cli/'] },
   {
@@ -142,10 +153,12 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'node:https', only: [...httpUsers, 'cdc/webhook-client.ts'] },
   { module: 'node:http', only: [...httpUsers, 'cdc/webhook-client.ts'] },
   { module: '#io/plain-http.ts', only: [...httpUsers, 'cdc/webhook-client.ts'] },
-  { module: 'node:dns', only: ['transport/', 'cluster/'] },
-  { module: 'node:dns/promises', only: ['transport/', 'cluster/', 'server/api/host-service.ts'] },
+  { module: 'node:dns', only: ['io/name-lookup.ts', 'cluster/discovery/dns-thread.ts'] },
   // Processes and threads. `stockade up` supervises whole nodes, so cli starts processes too.
-  { module: 'node:child_process', only: ['ipc/', 'cli/', 'confinement/support.ts'] },
+  {
+    module: 'node:child_process',
+    only: ['ipc/', 'cli/', 'confinement/support.ts', 'telemetry/log-sink.ts'],
+  },
   {
     module: 'node:worker_threads',
     only: ['io/start-thread.ts', 'log/', 'auth/', 'audit/', 'ipc/', 'workers/'],

@@ -1,8 +1,10 @@
 // The node's side of the audit log. It passes events to the writer thread without blocking and
 // reports when they are durable. A failure is logged once and raises an alarm.
+
 import type { Worker } from 'node:worker_threads';
 import { messageOf } from '#errors.ts';
 import { startThread } from '#io/start-thread.ts';
+import { pauseTolerantTimeout } from '#io/timers.ts';
 import { createOutputBudget } from '#ipc/child-output.ts';
 import { ThreadClient } from '#ipc/thread.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
@@ -28,7 +30,10 @@ export interface AuditState {
 
 /** How often the head of the chain is copied to the node's log. */
 const headLogIntervalMs = 3_600_000;
-/** With more unacknowledged batches than this, the thread is considered stuck. */
+/** An event that is not durable by then counts as failed, although it may still be written. */
+export const auditDeadlineMs = 10_000;
+const stalledFault = 'its disk does not respond';
+/** The batches that may wait for a disk that does not respond. Further ones are lost. */
 const batchesMax = 20_000;
 const retryMs = 1000;
 
@@ -80,6 +85,8 @@ export class AuditLog {
   #fault = '';
   #head: ChainHead | undefined;
   #lost = 0;
+  /** Events that were lost for `batchesMax`, and how many of them the log has a line about. */
+  readonly #overflow = { events: 0, recorded: 0 };
   #externalChanges = 0;
   #alarms: Pick<Alarms, 'raise' | 'clear'> | undefined;
 
@@ -102,7 +109,13 @@ export class AuditLog {
 
   get state(): AuditState {
     const { sequence: lines, hash } = this.#head ?? emptyHead;
-    return { fault: this.#fault, lines, hash, waiting: this.#pendingBatches, lost: this.#lost };
+    return {
+      fault: this.#fault,
+      lines,
+      hash,
+      waiting: this.#pendingBatches,
+      lost: this.#lost + this.#overflow.events,
+    };
   }
 
   /** The latest denials since the start, newest first. */
@@ -117,14 +130,17 @@ export class AuditLog {
       this.#recentDenials = [denial, ...this.#recentDenials].slice(0, recentDenialsMax);
     }
     if (this.#pendingBatches >= batchesMax) {
-      this.#reportFailure('its thread does not respond');
+      this.#reportFailure(stalledFault);
+      this.#overflow.events += events.length;
       done(false);
-      return;
-    }
-    void this.#write(events, done);
+    } else if (this.#fault === stalledFault) {
+      // The events are written when the disk is back, but their caller need not wait for that.
+      void this.#write(events);
+      done(false);
+    } else void this.#writeInTime(events, done);
   }
 
-  /** Resolves when the remaining events have been written or have failed. */
+  /** Resolves when the remaining events are written or have failed, and the thread has ended. */
   async close(finalEvent: AuditEvent): Promise<void> {
     clearInterval(this.#timer);
     this.begin();
@@ -134,20 +150,41 @@ export class AuditLog {
     await this.#thread.stop();
   }
 
-  async #write(events: readonly AuditEvent[], done?: (durable: boolean) => void): Promise<void> {
+  /** Tells `done` whether the events are durable by the deadline. */
+  async #writeInTime(
+    events: readonly AuditEvent[],
+    done: (durable: boolean) => void,
+  ): Promise<void> {
+    const written = this.#write(events);
+    await this.#begun.promise;
+    const late = Promise.withResolvers<false>();
+    const cancelTimeout = pauseTolerantTimeout(auditDeadlineMs, () => {
+      this.#reportFailure(stalledFault);
+      late.resolve(false);
+    });
+    const isDurable = await Promise.race([written, late.promise]);
+    cancelTimeout();
+    done(isDurable);
+  }
+
+  /** Resolves to whether the events are durable. */
+  async #write(events: readonly AuditEvent[]): Promise<boolean> {
+    // The time is set here, because a thread that hangs receives the events late.
+    const time = new Date().toISOString();
+    const batch = events.map((event) => ({ ...event, time }));
     this.#pendingBatches += 1;
     await this.#begun.promise;
-    let isDurable = false;
     try {
-      const result = await this.#thread.call((thread) => thread.write(events));
+      const result = await this.#thread.call((thread) => thread.write(batch));
       this.#onWriteResult(result);
-      isDurable = result.fault === '';
+      return result.fault === '';
     } catch (error) {
       this.#reportFailure(messageOf(error));
       this.#lost += events.length;
+      return false;
+    } finally {
+      this.#pendingBatches -= 1;
     }
-    this.#pendingBatches -= 1;
-    done?.(isDurable);
   }
 
   #startThread(): Worker {
@@ -170,9 +207,17 @@ export class AuditLog {
       this.#fault = '';
       this.#alarms?.clear('audit_failed');
       this.#log.warn(head, 'the audit log is writable again');
+      this.#recordOverflow();
     }
     clearTimeout(this.#retryTimer);
     if (fault !== '') this.#retryTimer = setTimeout(() => this.#retry(), retryMs).unref();
+  }
+
+  #recordOverflow(): void {
+    const { events, recorded } = this.#overflow;
+    if (events === recorded) return;
+    this.#overflow.recorded = events;
+    void this.#write([{ event: 'lost', detail: `${events - recorded} events were dropped` }]);
   }
 
   /** A thread that has died took its events with it, and a new one would have nothing to try. */

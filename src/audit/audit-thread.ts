@@ -78,9 +78,7 @@ const writePending = (): AuditWriteResult => {
 const service = {
   /** Writes these events, after those of failed calls. */
   write: (events: readonly AuditEvent[]): Promise<AuditWriteResult> => {
-    // Timestamp the events now, because writing them may be delayed.
-    const time = new Date(systemClock.wallMs()).toISOString();
-    pendingEvents.push(...events.map((event) => ({ ...event, time })));
+    pendingEvents.push(...events);
     nextWrite ??= new Promise((resolve) => setImmediate(resolve)).then(writePending);
     return nextWrite;
   },

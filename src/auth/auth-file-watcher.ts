@@ -1,6 +1,7 @@
 // Watches the auth file and keeps its last accepted text. It compares contents, not timestamps, so
 // it also notices renames and copies that preserve times.
 
+import type { FileGroup } from '#configured-files/file-group.ts';
 import { CodedError, messageOf } from '#errors.ts';
 import type { Message } from '#json/message-shape.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -17,7 +18,8 @@ const pollIntervalMs = 1000;
 
 export interface AuthFileWatcherOptions {
   readonly path: string;
-  /** Reads the file. @throws CodedError if it is missing or not private */
+  readonly files: Pick<FileGroup, 'poll' | 'refresh' | 'isIdle'>;
+  /** Reads the copy in `files`. @throws CodedError if it is missing or not private */
   readonly read: () => string;
   /** Gives the text to all API servers, or to none. */
   readonly apply: (text: string) => Promise<UsersReply>;
@@ -51,7 +53,7 @@ export class AuthFileWatcher {
 
   /** Starts polling. */
   watch(): void {
-    this.#timer = setInterval(() => this.#poll(), pollIntervalMs);
+    this.#timer = setInterval(() => void this.#poll(), pollIntervalMs);
     this.#timer.unref();
   }
 
@@ -66,7 +68,10 @@ export class AuthFileWatcher {
     clearInterval(this.#timer);
   }
 
-  #poll(): void {
+  async #poll(): Promise<void> {
+    const { files } = this.#options;
+    if (!files.isIdle) return;
+    await files.poll();
     const previous = this.#lastPolled;
     this.#lastPolled = this.#readTextOrError();
     // A file that is still being written will differ at the next poll.
@@ -96,7 +101,7 @@ export class AuthFileWatcher {
       const { message } = result;
       log.error(
         { reason, requestId, path, message },
-        'the auth file is invalid; keeping the previous users',
+        `the auth file ${result.code === 'timeout' ? 'does not respond' : 'is invalid'}; keeping the previous users`,
       );
     }
     this.#options.onReloaded(reason, result, requestId);
@@ -104,6 +109,12 @@ export class AuthFileWatcher {
   }
 
   async #apply(): Promise<UsersReply> {
+    try {
+      await this.#options.files.refresh();
+    } catch (error) {
+      // A file that does not respond was not tried, so a later poll still finds any change.
+      return failedReload(error);
+    }
     let text: string;
     try {
       text = this.#options.read();

@@ -1,7 +1,9 @@
 // Builds a node's archiver, its watch of the store, and its schedules of backups and drills.
+
 import type { NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import type { NodeEffects } from '#io/effects.ts';
+import type { FileReader } from '#io/file-system.ts';
 import type { ArchiveOrigin } from '#protocol/member.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
@@ -23,11 +25,20 @@ export interface BackupsOptions
   /** Whether this node is a voter, and not the leader. */
   readonly isFollower: () => boolean;
   readonly feed: Pick<ApplyFeed, 'on' | 'settledIndex'>;
+  /** Has the store file, and the CA that it names. */
+  readonly storeFile: FileReader;
   readonly effects: NodeEffects;
 }
 
 /** Returns undefined if not configured. @throws CodedError `config_invalid`, `file_permissions` */
-export const openBackups = ({ config, identity, origin, effects, ...node }: BackupsOptions) => {
+export const openBackups = ({
+  config,
+  identity,
+  origin,
+  storeFile,
+  effects,
+  ...node
+}: BackupsOptions) => {
   const { store: path, interval, compress, vacuum, readBack, keep, keepFor } = config.backup.auto;
   if (path === undefined || interval === undefined) return undefined;
   // A follower learns its origin from the log, before it can lead.
@@ -36,7 +47,7 @@ export const openBackups = ({ config, identity, origin, effects, ...node }: Back
     const keepsRecord = config.backup.auto.rebuild || origin() !== undefined;
     return { cluster, record: keepsRecord ? { predecessor } : undefined };
   };
-  const store = () => readStoreSettings(path, effects.files);
+  const store = () => readStoreSettings(path, storeFile);
   // An invalid store file stops the start.
   store();
   const context = { ...node, ...effects, identity: archiveIdentity, store };

@@ -7,6 +7,7 @@ import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { pollUntil } from '#io/timers.ts';
 import { requireSafeEnvironment } from '#server/environment.ts';
+import { enlargeThreadPool } from '#server/thread-pool.ts';
 import { addSettingOptions, readNodeConfig } from './node-config.ts';
 import { configFileOf, findTarget, targetCommand } from './target.ts';
 
@@ -22,6 +23,7 @@ export const runCommand = targetCommand('run')
   .addHelpText('after', '\nExample: stockade run --config /var/lib/stockade/node/node.yaml')
   .action(async (options) => {
     requireSafeEnvironment(processEnvironment());
+    enlargeThreadPool();
     // Keeps the files that SQLite and child processes create private.
     process.umask(ownerOnlyUmask);
     // An unhandled SIGHUP would terminate the node, and there is nothing to reload yet.

@@ -11,14 +11,17 @@ import { apiServerTitle } from '#server/api/api-servers.ts';
 import { checkRuntime } from '#server/runtime-version.ts';
 import { type StopMode, startServer } from '#server/server.ts';
 import { logOutput, relayLogLine } from '#telemetry/child-log.ts';
+import { LogSink } from '#telemetry/log-sink.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { type Notification, notifySystemd, startWatchdog } from './systemd.ts';
 
 /** Runs a node until it is asked to stop. */
 export const runNode = async (config: NodeConfig, supervised: boolean): Promise<void> => {
   const { level, format } = config.node.log;
-  const log = createLogger(level, format, { node: config.node.name, part: 'node' });
-  const apiLog = createLogger(level, format, { node: config.node.name, part: 'api' });
+  const logSink = new LogSink();
+  process.on('exit', () => logSink.flushAtExit());
+  const log = createLogger(level, format, { node: config.node.name, part: 'node' }, logSink);
+  const apiLog = createLogger(level, format, { node: config.node.name, part: 'api' }, logSink);
   reportChildOutput((line) =>
     line.child === apiServerTitle ? relayLogLine(apiLog, line) : logOutput(log, line),
   );
@@ -47,8 +50,18 @@ export const runNode = async (config: NodeConfig, supervised: boolean): Promise<
     config,
     effects: systemEffects,
     log,
+    logSink,
     onFatal,
+  }).catch(async (error: unknown) => {
+    // The reason for the failed start is printed last.
+    await logSink.flush();
+    throw error;
   });
+  // Warnings of Node.js and the output of threads would block, too.
+  process.stderr.write = (text: string | Uint8Array): boolean => {
+    log.error({ text: Buffer.from(text).toString().trimEnd() }, 'output of the node process');
+    return true;
+  };
   const notify = (notification: Notification): Promise<void> =>
     notifySystemd(notification, processEnvironment(), (reason) => {
       log.warn({ notification, reason }, 'failed to notify systemd');
@@ -79,6 +92,7 @@ export const runNode = async (config: NodeConfig, supervised: boolean): Promise<
   process.once('SIGINT', () => exitNow(exitCodes.failed));
   await node.stop(mode);
   log.info('stopped');
+  await logSink.flush();
   exitNow(exitCodes.done);
 };
 

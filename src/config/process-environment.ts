@@ -16,3 +16,8 @@ export const proxyEnvironment = (): Readonly<Record<string, string | undefined>>
 
 /** Names the node or cluster for commands that are given none. It is not a setting of a node. */
 export const targetVariable = 'STOCKADE_DATA';
+
+/** For a library in this process that has no other way to be configured. */
+export const setVariable = (name: string, value: string): void => {
+  process.env[name] = value;
+};

@@ -3,6 +3,7 @@
 
 import { join } from 'node:path';
 import { CodedError } from '#errors.ts';
+import type { FileReader } from '#io/file-system.ts';
 import { type FileSystem, readStart, removeDurably, systemErrorCode } from '#io/file-system.ts';
 import { readPrivateFile, requirePrivate } from '#io/private-path.ts';
 import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
@@ -49,11 +50,11 @@ const withFileErrors = <T>(path: string, read: () => T): T => {
 };
 
 /** Reads a file that may be world-readable, such as a certificate. */
-export const readPublicText = (path: string, files: FileSystem, bytesMax = fileBytesMax): string =>
+export const readPublicText = (path: string, files: FileReader, bytesMax = fileBytesMax): string =>
   withFileErrors(path, () => readStart(path, bytesMax, files, 'read-through-link').toString());
 
 /** Reads a file that must be private to its owner, such as a key or the auth file. */
-export const readPrivateText = (path: string, files: FileSystem): string =>
+export const readPrivateText = (path: string, files: FileReader): string =>
   withFileErrors(path, () => readPrivateFile(path, fileBytesMax, files).toString('utf8'));
 
 /** Reads identity.json. Refuses a directory that other users can access. */

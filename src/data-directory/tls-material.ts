@@ -1,16 +1,22 @@
 // Loads certificates, keys and CAs from files. A failed reload keeps the last valid set.
 
 import type { NodeConfig } from '#config/config.ts';
-import type { NodeEffects } from '#io/effects.ts';
+import type { Clock } from '#io/clock.ts';
+import type { FileReader } from '#io/file-system.ts';
 import { loadHttpsMaterial, loadPeerMaterial, type ReadFile } from '#tls/material.ts';
 import { type ReloadableMaterial, reloadableMaterial } from '#tls/reloadable-material.ts';
 import type { HttpsMaterial, PeerMaterial } from '#tls/tls-options.ts';
 import type { DirectoryIdentity } from './identity-file.ts';
 import { readPrivateText, readPublicText } from './node-files.ts';
 
+interface MaterialEffects {
+  readonly files: FileReader;
+  readonly clock: Clock;
+}
+
 /** Keys must be private, certificates may be read by anyone. */
 const createFileReader =
-  (keyPath: string, { files }: NodeEffects): ReadFile =>
+  (keyPath: string, { files }: MaterialEffects): ReadFile =>
   (path) =>
     path === keyPath ? readPrivateText(path, files) : readPublicText(path, files);
 
@@ -18,7 +24,7 @@ const createFileReader =
 export const openPeerMaterial = (
   peer: Pick<NodeConfig['peer'], 'certificate' | 'key' | 'ca'>,
   identity: DirectoryIdentity,
-  effects: NodeEffects,
+  effects: MaterialEffects,
 ): ReloadableMaterial<PeerMaterial> =>
   reloadableMaterial(() =>
     loadPeerMaterial(peer, createFileReader(peer.key, effects), identity, effects.clock.wallMs()),
@@ -27,7 +33,7 @@ export const openPeerMaterial = (
 /** Loads the API's TLS material. @throws CodedError naming the invalid file */
 export const openHttpsMaterial = (
   http: Pick<NodeConfig['http'], 'certificate' | 'key' | 'clientCa'>,
-  effects: NodeEffects,
+  effects: MaterialEffects,
 ): ReloadableMaterial<HttpsMaterial> =>
   reloadableMaterial(() =>
     loadHttpsMaterial(http, createFileReader(http.key, effects), effects.clock.wallMs()),

@@ -74,6 +74,15 @@ export interface OpenFile extends Disposable {
   close(): void;
 }
 
+/** A file that is open for reading. */
+export type ReadableFile = Pick<OpenFile, 'status' | 'read' | typeof Symbol.dispose>;
+
+/** The part of a {@link FileSystem} that copies in memory can also provide. */
+export interface FileReader {
+  open(path: string, access: 'read' | 'read-through-link'): ReadableFile;
+  status(path: string): FileStatus | undefined;
+}
+
 /** Files and directories of one machine. */
 export interface FileSystem {
   /** Opens a file that exists. ELOOP for a symbolic link, except with `read-through-link`. */
@@ -128,7 +137,8 @@ export const systemErrorText = (error: Error): string => {
 const noFollow = constants.O_NOFOLLOW;
 const directoryOnly = constants.O_DIRECTORY;
 
-const statusFrom = (stats: Stats): FileStatus => ({
+/** Converts Node's metadata. */
+export const statusFrom = (stats: Stats): FileStatus => ({
   kind: stats.isFile() ? 'file' : stats.isDirectory() ? 'directory' : 'other',
   bytes: stats.size,
   mode: stats.mode & 0o7777,
@@ -331,7 +341,7 @@ export const removeDurably = (path: string, files: FileSystem): void => {
 export const readStart = (
   path: string,
   bytesMax: number,
-  files: FileSystem,
+  files: FileReader,
   access: 'read' | 'read-through-link' = 'read',
 ): Buffer => {
   using file = files.open(path, access);

@@ -1,6 +1,6 @@
 // Ownership and permission checks for secret files (threats T19, T45).
 import { CodedError } from '#errors.ts';
-import type { FileStatus, FileSystem } from './file-system.ts';
+import type { FileReader, FileStatus } from './file-system.ts';
 
 const groupBits = 0o070;
 const worldBits = 0o007;
@@ -43,7 +43,7 @@ export const requirePrivate = (path: string, status: FileStatus): void => {
 };
 
 /** Whether the group has any access to the file or directory that `path` leads to. */
-export const isOpenToGroup = (path: string, files: FileSystem): boolean => {
+export const isOpenToGroup = (path: string, files: FileReader): boolean => {
   using file = files.open(path, 'read-through-link');
   return (file.status().mode & groupBits) !== 0;
 };
@@ -55,7 +55,7 @@ export const isOpenToGroup = (path: string, files: FileSystem): boolean => {
  * @throws a system error; CodedError `file_permissions` unless it is a regular file that passes
  *   {@link requirePrivate}; `bad_request` if it exceeds `bytesMax`
  */
-export const readPrivateFile = (path: string, bytesMax: number, files: FileSystem): Buffer => {
+export const readPrivateFile = (path: string, bytesMax: number, files: FileReader): Buffer => {
   using file = files.open(path, 'read-through-link');
   const status = file.status();
   if (status.kind !== 'file') {

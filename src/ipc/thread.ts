@@ -75,8 +75,8 @@ export class ThreadClient<Service> {
 }
 
 /** In a thread: serves a plain object of methods to its {@link ThreadClient}. */
-export const serveThread = (service: object): void => {
+export const serveThread = (service: object, options?: Parameters<Channel['serve']>[1]): void => {
   invariant(parentPort !== null, 'this program runs as a thread');
   writeCodeCache();
-  new Channel(streamOf(parentPort), channelOptions).serve(service);
+  new Channel(streamOf(parentPort), channelOptions).serve(service, options);
 };

@@ -1,11 +1,6 @@
 // Applies a node's `node.confinement`.
 import type { NodeConfig } from '#config/config.ts';
-import {
-  applyConfinement,
-  type MissingProtection,
-  missingProtections,
-} from '#confinement/protections.ts';
-import { confinementSupport } from '#confinement/support.ts';
+import { applyConfinement, type MissingProtection } from '#confinement/protections.ts';
 
 const secretsOf = ({ node, peer, http, auth, audit }: NodeConfig): readonly string[] => [
   node.data,
@@ -15,12 +10,17 @@ const secretsOf = ({ node, peer, http, auth, audit }: NodeConfig): readonly stri
   audit.file,
 ];
 
+/** Found once, because that looks at paths outside the data directory. */
+let missing: readonly MissingProtection[] = [];
+
 /** Returns the missing protections. @throws CodedError `config_invalid` if they are required */
-export const confineChildren = (config: NodeConfig): readonly MissingProtection[] =>
-  applyConfinement(config.node.confinement, secretsOf(config));
+export const confineChildren = (config: NodeConfig): readonly MissingProtection[] => {
+  missing = applyConfinement(config.node.confinement, secretsOf(config));
+  return missing;
+};
 
 /** The part `confinement` of `/status`. */
 export const confinementStatus = (config: NodeConfig) => ({
   mode: config.node.confinement,
-  missing: missingProtections(confinementSupport(), secretsOf(config)),
+  missing,
 });

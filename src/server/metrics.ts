@@ -13,6 +13,7 @@ export const collectMetrics = async (
   node: RaftNode,
   apiServers: ApiServers,
   audit: AuditState,
+  droppedLogLines: number,
 ): Promise<NodeMetrics> => {
   const writer = node.supervisor;
   const [writerSamples, apiServerSamples] = await Promise.all([
@@ -22,7 +23,11 @@ export const collectMetrics = async (
   return {
     proposalsInFlight: node.writes.sequencer.size,
     alarms: node.alarms.active.map(({ name }) => name),
-    samples: [...ownSamples(node, audit), ...writerSamples],
+    samples: [
+      ...ownSamples(node, audit),
+      sample('stockade_logging_dropped_lines_total', droppedLogLines),
+      ...writerSamples,
+    ],
     restarts: { writer: writer.restarts, api: apiServers.restarts },
     apiServers: apiServerSamples,
   };

@@ -19,8 +19,9 @@ import type { NodeConfig } from '#config/config.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
-import { pollUntil } from '#io/timers.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
+import { singleFlight } from '#io/single-flight.ts';
+import { pollUntil, withTimeout } from '#io/timers.ts';
+import { type AtomicWrite, writeFileAtomically } from '#io/write-file-atomically.ts';
 import { replicatedUsersMarker, type UsersChange, type UsersChanged } from '#ipc/admin-rpc.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -36,6 +37,8 @@ const differingFileRoundsMin = 120_000 / compareIntervalMs;
 const callTimeoutMs = 2000;
 /** How long a change waits for connected members to enforce it. */
 const confirmTimeoutMs = 5000;
+/** How long that confirmation waits for the auth file. The users are in force before. */
+const fileUpdateMs = 2000;
 
 export interface NodeUsersOptions {
   readonly config: Pick<NodeConfig, 'auth' | 'node'>;
@@ -45,7 +48,14 @@ export interface NodeUsersOptions {
   readonly audit: AuditLog;
   readonly node: Pick<
     RaftNode,
-    'identity' | 'raft' | 'members' | 'membership' | 'peers' | 'transactions' | 'alarms'
+    | 'identity'
+    | 'raft'
+    | 'members'
+    | 'membership'
+    | 'peers'
+    | 'transactions'
+    | 'alarms'
+    | 'outsideFiles'
   >;
 }
 
@@ -69,7 +79,8 @@ export class NodeUsers {
     this.#markerPath = join(config.node.data, replicatedUsersMarker);
     this.#file = new AuthFileWatcher({
       path: config.auth.file,
-      read: () => readPrivateText(config.auth.file, effects.files),
+      files: node.outsideFiles.auth,
+      read: () => readPrivateText(config.auth.file, node.outsideFiles.auth),
       apply: (text) => this.#applyFile(text),
       onReloaded: (reason, reply, requestId) => this.#record(reason, reply, requestId),
       log,
@@ -97,7 +108,7 @@ export class NodeUsers {
     if (this.#options.config.auth.source === 'file') return;
     if (this.#replicated !== undefined) {
       if (this.#isEdited(this.#file.text)) void this.reload('start');
-      else this.#updateFile();
+      else void this.#updateFile();
     }
     this.#options.node.members.on('commit', () => void this.#applyCommitted());
     void this.#applyCommitted();
@@ -176,8 +187,10 @@ export class NodeUsers {
       const reply = await this.#send(this.text);
       this.#record('replicated', reply);
       if (users !== this.#replicated) return;
+      // The digest confirms the change to a command, whose user may look at the file next.
+      await withTimeout(this.#updateFile(), fileUpdateMs, undefined);
+      if (users !== this.#replicated) return;
       this.#digest = digest;
-      this.#updateFile();
       log.info('the replicated users changed');
     } catch (error) {
       log.error({ err: error }, 'the replicated users are invalid; run stockade user apply FILE');
@@ -213,17 +226,25 @@ export class NodeUsers {
   }
 
   /** Keeps the auth file current, so that editing and applying it restores nothing revoked. */
-  #updateFile(): void {
-    const { config, node } = this.#options;
-    const isWritten = this.#write(config.auth.file, this.text);
-    this.#write(this.#markerPath, usersDigest(isWritten ? this.text : this.#file.text));
+  readonly #updateFile = singleFlight(async (): Promise<void> => {
+    const { config, node, effects } = this.#options;
+    const { text } = this;
+    const isWritten = await this.#tryWrite(config.auth.file, text, (file) =>
+      node.outsideFiles.auth.write(file),
+    );
+    const digest = usersDigest(isWritten ? text : this.#file.text);
+    await this.#tryWrite(this.#markerPath, digest, (file) => writeFileAtomically(file, effects));
     node.alarms.clear('auth_file_ignored');
-  }
+  });
 
-  #write(path: string, text: string): boolean {
-    const { effects, log } = this.#options;
+  async #tryWrite(
+    path: string,
+    content: string,
+    write: (file: AtomicWrite) => unknown,
+  ): Promise<boolean> {
+    const { log } = this.#options;
     try {
-      writeFileAtomically({ path, content: Buffer.from(text) }, effects);
+      await write({ path, content });
       return true;
     } catch (error) {
       log.warn(

@@ -1,15 +1,18 @@
 // Keeps a running node's certificates valid: reloads their files, takes part in renewal, starts it
 // if this node has the CA keys, and raises the expiry alarms.
+
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { watchPeerCertificates } from '#cluster/peers/peer-certificates.ts';
 import { AutomaticRenewal } from '#cluster/renewal/automatic-renewal.ts';
 import { OwnCertificates } from '#cluster/renewal/own-certificates.ts';
 import { RenewalRelay } from '#cluster/renewal/renewal-relay.ts';
+import { tryRefresh } from '#configured-files/file-group.ts';
 import { pollUntil } from '#io/timers.ts';
 import type { AuditedRunner } from '#server/admin/admin-socket.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { ReloadableMaterial } from '#tls/reloadable-material.ts';
+import { materialPollIntervalMs } from '#tls/reloadable-material.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { expiryPollMs, updateExpiryAlarms } from './expiry-alarms.ts';
 import type { RaftNode } from './raft-node.ts';
@@ -25,6 +28,7 @@ export interface CertificatesOptions {
 export const openCertificates = (options: CertificatesOptions) => {
   const { node, peerFiles, apiServers, runAudited, log } = options;
   const { config, identity, effects, members, peers, alarms } = node;
+  const { certificates: files, authority } = node.outsideFiles;
   const watch = watchPeerCertificates({
     material: peerFiles,
     log,
@@ -44,6 +48,7 @@ export const openCertificates = (options: CertificatesOptions) => {
       config.ca.manual,
     );
   const reload = async (): Promise<void> => {
+    await tryRefresh(files);
     log.info({ peer: watch.reload().kind }, 'peer certificate');
     for (const report of await apiServers.reload()) log.info({ report }, 'reloaded');
     await updateAlarms();
@@ -51,7 +56,8 @@ export const openCertificates = (options: CertificatesOptions) => {
   const renewal = new RenewalRelay({
     self: identity,
     lifetimeMs: config.ca.lifetime,
-    own: new OwnCertificates(config, identity, effects, log),
+    own: new OwnCertificates(config, identity, { files, clock: effects.clock }, log),
+    files,
     members,
     peers,
     material: () => peerFiles.current(),
@@ -59,11 +65,17 @@ export const openCertificates = (options: CertificatesOptions) => {
     reload,
     runAudited,
   });
-  const { files } = effects;
+  const poll = async (): Promise<void> => {
+    const mayHaveChanged = await files.poll();
+    watch.reload();
+    if (mayHaveChanged) await apiServers.reload();
+  };
   const running = new DisposableStack();
-  running.defer(() => watch.stop());
+  running.use(setInterval(() => void poll(), materialPollIntervalMs));
   running.use(setInterval(() => void updateAlarms(), expiryPollMs));
-  running.use(new AutomaticRenewal({ settings: config.ca, service: renewal, alarms, files, log }));
+  running.use(
+    new AutomaticRenewal({ settings: config.ca, service: renewal, alarms, files: authority, log }),
+  );
   return { renewal, reload, stop: () => running.dispose() };
 };
 

@@ -53,10 +53,12 @@ import type { OpenWriter } from '#workers/writer/writer-main.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { Maintenance } from './maintenance.ts';
 import { NodeState } from './node-state.ts';
+import { type OutsideFiles, reportStalledFiles } from './outside-files.ts';
 
 export interface RaftNodeOptions {
   readonly config: NodeConfig;
   readonly effects: NodeEffects;
+  readonly outsideFiles: OutsideFiles;
   readonly log: Logger;
   readonly identity: DirectoryIdentity;
   readonly material: () => PeerMaterial;
@@ -78,18 +80,21 @@ export type RaftNode = Awaited<ReturnType<typeof openRaftNode>>;
 
 /** Half of the default interval of heartbeats, so that each refreshes the view of an idle node. */
 const viewRefreshMsMax = 50;
+const storeFilePollMs = 5000;
 const peersIntervalMs = 60_000;
 
 /** @throws CodedError if the log or the peer port cannot be opened; all is closed again then */
 export const openRaftNode = async (options: RaftNodeOptions) => {
   const { config, effects, log, identity, material, bootstrap, supervisor } = options;
-  const { discovery, restore, rebuild: plan, onFatal } = options;
+  const { discovery, restore, rebuild: plan, outsideFiles, onFatal } = options;
+  const { storeFile, authority } = outsideFiles;
   const { clock, files, random } = effects;
   const self = identity.name;
   const directory = config.node.data;
   const monotonicMs = (): number => clock.monotonicMs();
   const databaseBytes = (): number => databaseSizes(directory, files).databaseBytes;
   const alarms = new Alarms(log, () => clock.wallMs());
+  reportStalledFiles(outsideFiles, alarms);
   const tasks = new LeaderTasks({ alarms, clock, log });
   await using opened = new AsyncDisposableStack();
 
@@ -226,6 +231,8 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
 
   const profiles = new VoterProfiles({
     config,
+    storeFile,
+    authority,
     identity,
     members,
     isLeader: () => leadership.isLeader,
@@ -293,6 +300,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   // Backups, snapshots, and the compaction of the entries that neither needs.
   const backups = openBackups({
     config,
+    storeFile,
     identity,
     origin: () => members.latest.record.origin,
     neutralizedIndex: lastNeutralizedIndex(directory, files),
@@ -314,6 +322,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   });
   const rebuild: Rebuild = new Rebuild({
     config,
+    storeFile,
     source: plan?.source,
     isRecorded: () => backups?.watch.isRecorded === true,
     members,
@@ -439,6 +448,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     peerHealth.poll();
   });
   every(checkerTickMs, () => checker.tick());
+  if (backups !== undefined) every(storeFilePollMs, () => storeFile.poll());
   every(peersIntervalMs, () => peers.update());
   // A single voter need not wait for an election timeout.
   if (raft.membership.voters.join() === self) raft.campaign();
@@ -464,6 +474,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     config,
     identity,
     effects,
+    outsideFiles,
     /** Milliseconds since 1970. */
     startedMs: clock.wallMs(),
     alarms,

@@ -3,7 +3,7 @@
 // hashing run in other threads and processes.
 
 import { join } from 'node:path';
-import { AuditLog } from '#audit/audit-log.ts';
+import { AuditLog, auditDeadlineMs } from '#audit/audit-log.ts';
 import { authFileRulesOf, parseAuthFile } from '#auth/auth-file.ts';
 import { formCluster } from '#cluster/bootstrap/bootstrap.ts';
 import { removeCommitment } from '#cluster/bootstrap/commitment-file.ts';
@@ -13,6 +13,7 @@ import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { waitForRenewal } from '#cluster/renewal/expired-node.ts';
 import { finishInstallation } from '#cluster/renewal/own-certificates.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
+import { tryRefresh } from '#configured-files/file-group.ts';
 import { removeTemporaryDirectories } from '#confinement/launch.ts';
 import { missingProtectionsHint } from '#confinement/protections.ts';
 import { readersSpillDirectory } from '#confinement/rights.ts';
@@ -30,6 +31,7 @@ import { acquireDataLock } from '#db/storage/data-lock.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { useExtensions } from '#io/extension-list.ts';
 import { singleFlight } from '#io/single-flight.ts';
+import { withTimeout } from '#io/timers.ts';
 import { refuseNewerLog } from '#log/recover-log.ts';
 import { decodeForwardHeader, holderOf } from '#protocol/forward.ts';
 import type { ClusterRecord } from '#protocol/member.ts';
@@ -47,6 +49,7 @@ import { freeReserveForStart } from '#server/disk/disk-monitor.ts';
 import { planRebuild } from '#server/recovery/rebuild.ts';
 import { prepareRestore } from '#server/recovery/restore-at-start.ts';
 import { watchResources } from '#server/resources/watch-resources.ts';
+import { type LogSink, reportSinkFaults } from '#telemetry/log-sink.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { peerExpiries } from '#tls/certificate-expiry.ts';
 import { limitChains } from '#tls/secure-context.ts';
@@ -59,6 +62,7 @@ import { serveStatistics } from './cluster-statistics.ts';
 import { confineChildren } from './confine-children.ts';
 import { NodeUsers } from './node-users.ts';
 import { openCertificates } from './open-certificates.ts';
+import { type OutsideFiles, openOutsideFiles } from './outside-files.ts';
 import { openRaftNode, type RaftNode } from './raft-node.ts';
 import { serveKill } from './running-queries.ts';
 import {
@@ -79,6 +83,8 @@ export interface ServerOptions {
   readonly config: NodeConfig;
   readonly effects: NodeEffects;
   readonly log: Logger;
+  /** Where `log` writes. */
+  readonly logSink: LogSink;
   /** Called after a disk failure or a broken invariant. The process must exit. */
   readonly onFatal: (error: Error) => void;
 }
@@ -102,7 +108,7 @@ export interface Server {
 
 /** @throws CodedError if the node cannot start; everything opened so far is closed again */
 export const startServer = async (options: ServerOptions): Promise<Server> => {
-  const { config, effects, log } = options;
+  const { config, effects, log, logSink } = options;
   const { files } = effects;
 
   // Check the configuration and the data directory.
@@ -125,7 +131,11 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   acquireDataLock('node', config.node.data, files);
   await using starting = await openStartingSocket(config.node, files);
   await waitForRenewal(config, identity, effects, log);
-  const peerFiles = openPeerMaterial(config.peer, identity, effects);
+  const outsideFiles = await openOutsideFiles(config);
+  const peerFiles = openPeerMaterial(config.peer, identity, {
+    files: outsideFiles.certificates,
+    clock: effects.clock,
+  });
   const material = (): PeerMaterial => peerFiles.current();
   refuseAuthorityKeys(config, files);
   // Validate the auth file now: a node that cannot serve must not win an election first.
@@ -140,8 +150,17 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   // It loads its code while the writer and Raft start.
   const spawned = spawnApiServer(config.node.data);
   onFailure.defer(() => spawned.kill());
-  const node = await startRaftNode(options, identity, material, discovery, starting, onFailure);
+  const node = await startRaftNode(
+    options,
+    outsideFiles,
+    identity,
+    material,
+    discovery,
+    starting,
+    onFailure,
+  );
   const { members, peers, state } = node;
+  reportSinkFaults(logSink, node.alarms, log);
   // The API servers start during this check, but listen only after it has passed.
   const selfTest = verifyPeerPort(node, material(), log);
   // ApiServers.start reports the rejection, unless an earlier step throws.
@@ -167,6 +186,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   const apiServers = await ApiServers.start({
     start: apiServerSettings(config, identity.cluster),
     spawned,
+    files: outsideFiles,
     cancelWrite: (id) => node.writes.sequencer.cancel(id, killedWrite),
     handle: selfTest.then(() => handle),
     log,
@@ -176,7 +196,15 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
     certificates: () => peerExpiries(material()),
     checks: apiServerChecks,
     serviceFor: (channel, servers) =>
-      createNodeService(channel, { node, apiServers: servers, users, audit, permits, onSlowWork }),
+      createNodeService(channel, {
+        node,
+        apiServers: servers,
+        users,
+        audit,
+        logSink,
+        permits,
+        onSlowWork,
+      }),
     onBatchEnd: () => node.driver.drain(),
   });
   onFailure.defer(() => apiServers.stop(0));
@@ -237,8 +265,12 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
     serving: state.serving,
     tickCount: () => node.raftClock.beatCount,
     reload: async () => {
-      await certificates.reload();
-      await users.reload('SIGHUP');
+      // Together, so that a file which does not respond delays no other.
+      await Promise.all([
+        certificates.reload(),
+        users.reload('SIGHUP'),
+        tryRefresh(outsideFiles.storeFile, outsideFiles.authority),
+      ]);
     },
     stop: async (mode) => {
       const { stopNoticeMs, drainMs } = config.node;
@@ -272,7 +304,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
       await node.supervisor.stop(writerStopMs);
       clearInterval(flushTimer);
       forwarded.flush();
-      await audit.close({ event: 'stop' });
+      await withTimeout(audit.close({ event: 'stop' }), auditDeadlineMs, undefined);
     },
   };
 };
@@ -280,6 +312,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
 /** Opens the database, recovers or bootstraps the cluster if necessary, and starts Raft. */
 const startRaftNode = async (
   options: ServerOptions,
+  outsideFiles: OutsideFiles,
   identity: DirectoryIdentity,
   material: () => PeerMaterial,
   discovery: Discovery,
@@ -332,10 +365,14 @@ const startRaftNode = async (
       onWaiting,
     });
     starting.reason = undefined;
+    // The other nodes may have taken hours to appear.
+    await tryRefresh(...Object.values(outsideFiles));
   }
   const createsCluster = bootstrap !== undefined && isEmpty;
   const rebuild =
-    createsCluster && config.backup.auto.rebuild ? await planRebuild(options) : undefined;
+    createsCluster && config.backup.auto.rebuild
+      ? await planRebuild({ config, storeFile: outsideFiles.storeFile, effects, log })
+      : undefined;
   onFailure.defer(() => rebuild?.source?.release());
   const restore = await prepareRestore({
     effects,
@@ -348,6 +385,7 @@ const startRaftNode = async (
   const node = await openRaftNode({
     config,
     effects,
+    outsideFiles,
     log,
     identity,
     material,

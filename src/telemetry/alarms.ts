@@ -39,6 +39,8 @@ export const alarmNames = [
   'cdc_failed',
   'audit_failed',
   'audit_changed',
+  'logging_failed',
+  'file_stalled',
   'settings_differ',
   'store_not_shared',
   'users_differ',

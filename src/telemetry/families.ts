@@ -81,6 +81,7 @@ export const families: Readonly<Record<string, Family>> = {
   stockade_transactions_open: gauge('Open interactive transactions on this leader.'),
   stockade_transactions_total: counter('Finished interactive transactions, by outcome.'),
 
+  stockade_logging_dropped_lines_total: counter('Log lines that standard error did not take.'),
   stockade_audit_failing: gauge('1 while the audit log cannot be written.'),
   stockade_audit_lines_total: counter('Lines of the audit log, over all its files.'),
   stockade_audit_lost_total: counter('Audit events dropped since startup.'),

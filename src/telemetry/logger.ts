@@ -39,12 +39,6 @@ const formatPrettyLine = (line: string): string => {
   return `${time} ${level.padEnd(5)} ${source} ${escapeForTerminal(text)}\n`;
 };
 
-const prettyDestination: DestinationStream = {
-  write: (line: string) => {
-    process.stderr.write(formatPrettyLine(line));
-  },
-};
-
 /** Cuts the texts and lists of a long line, which may quote a child process. */
 const shorten = (line: string): string => {
   if (line.length <= 2 * lineLengthMax) return line;
@@ -55,8 +49,18 @@ const shorten = (line: string): string => {
   return `${JSON.stringify({ ...JSON.parse(line), shortened: true }, cut)}\n`;
 };
 
-/** A logger that writes to standard error. `format`: `auto`, `pretty` or `json`. */
-export const createLogger = (level: string, format: string, origin: LogOrigin): Logger => {
+/**
+ * A logger for standard error.
+ *
+ * @param format `auto`, `pretty` or `json`
+ * @param sink by default it blocks, which suits a child, because its parent always reads
+ */
+export const createLogger = (
+  level: string,
+  format: string,
+  origin: LogOrigin,
+  sink: DestinationStream = pino.destination({ fd: 2, sync: true }),
+): Logger => {
   const pretty = format === 'pretty' || (format === 'auto' && process.stderr.isTTY);
   return pino(
     {
@@ -65,6 +69,6 @@ export const createLogger = (level: string, format: string, origin: LogOrigin): 
       hooks: { streamWrite: shorten },
       timestamp: pino.stdTimeFunctions.isoTime,
     },
-    pretty ? prettyDestination : pino.destination({ fd: 2, sync: true }),
+    pretty ? { write: (line) => sink.write(formatPrettyLine(line)) } : sink,
   );
 };

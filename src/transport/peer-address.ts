@@ -1,8 +1,8 @@
-// Parses peer addresses, and resolves them like other programs: with the hosts file, search domains
-// and DNS.
-import { promises as dns } from 'node:dns';
+// Parses peer addresses, and resolves them.
+
 import { isIP } from 'node:net';
 import { CodedError } from '#errors.ts';
+import { lookUp } from '#io/name-lookup.ts';
 import { resolveTimeoutMs } from './limits.ts';
 
 /** A host name or IP address, and a port. */
@@ -23,24 +23,15 @@ export const parseHostPort = (text: string): HostPort | undefined => {
   return { host, port };
 };
 
-/** A lookup cannot be cancelled, so retries share it while a DNS server is unresponsive. */
-const pendingLookups = new Map<string, Promise<readonly string[]>>();
-
-const lookUp = (host: string): Promise<readonly string[]> =>
-  dns
-    .lookup(host, { all: true, order: 'ipv4first' })
-    .then((results) => results.map(({ address }) => address))
-    .catch(() => [])
-    .finally(() => pendingLookups.delete(host));
-
 /** Every address of a host; empty when there is none. Never rejects. */
 export const resolveHost = async (host: string): Promise<readonly string[]> => {
   if (isIP(host) !== 0) return [host];
-  const lookup = pendingLookups.get(host) ?? lookUp(host);
-  pendingLookups.set(host, lookup);
   return new Promise((resolve) => {
     setTimeout(() => resolve([]), resolveTimeoutMs).unref();
-    void lookup.then(resolve);
+    lookUp(host).then(
+      (results) => resolve(results.map(({ address }) => address)),
+      () => resolve([]),
+    );
   });
 };
 

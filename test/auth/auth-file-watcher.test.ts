@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import { AuthFileWatcher, failedReload } from '#auth/auth-file-watcher.ts';
+import { FileGroup } from '#configured-files/file-group.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { createLogger } from '#telemetry/logger.ts';
 
 const reloadedReply: UsersReply = {
@@ -17,16 +17,19 @@ const reloadedReply: UsersReply = {
   cutOff: 0,
 };
 
-const setUp = (context: TestContext) => {
+const setUp = async (context: TestContext) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-watcher-'));
   const path = join(directory, 'auth.json');
   const write = (text: string): void => writeFileSync(path, text, { mode: 0o600 });
   write('first');
   /** Texts passed to the API servers, which refuse those containing `error`. */
   const applied: string[] = [];
+  const files = new FileGroup(() => [path]);
+  await files.load();
   const watcher = new AuthFileWatcher({
     path,
-    read: () => readPrivateText(path, systemFiles),
+    files,
+    read: () => readPrivateText(path, files),
     apply: (text) => {
       applied.push(text);
       if (text === 'during a restart' && applied.length === 1)
@@ -51,7 +54,7 @@ const until = async (condition: () => boolean): Promise<void> => {
 };
 
 test('a changed or renamed-over file is reloaded automatically', async (context) => {
-  const { path, write, applied, watcher } = setUp(context);
+  const { path, write, applied, watcher } = await setUp(context);
   watcher.watch();
   write('second');
   await until(() => watcher.text === 'second');
@@ -62,7 +65,7 @@ test('a changed or renamed-over file is reloaded automatically', async (context)
 });
 
 test('AUTH-10 an invalid file is tried once, and the last valid text stays in use', async (context) => {
-  const { write, applied, watcher } = setUp(context);
+  const { write, applied, watcher } = await setUp(context);
   watcher.watch();
   write('bad');
   await until(() => applied.length === 1);
@@ -74,7 +77,7 @@ test('AUTH-10 an invalid file is tried once, and the last valid text stays in us
 test('a change that found no API server running is tried again', {
   timeout: 60_000,
 }, async (context) => {
-  const { write, applied, watcher } = setUp(context);
+  const { write, applied, watcher } = await setUp(context);
   watcher.watch();
   write('during a restart');
   await until(() => watcher.text === 'during a restart' || context.signal.aborted);
@@ -82,7 +85,7 @@ test('a change that found no API server running is tried again', {
 });
 
 test('PERM-04 a world-readable or missing file is refused', async (context) => {
-  const { path, write, applied, watcher } = setUp(context);
+  const { path, write, applied, watcher } = await setUp(context);
   write('second');
   chmodSync(path, 0o644);
   const worldReadable = await watcher.reload('test');
@@ -98,7 +101,7 @@ test('PERM-04 a world-readable or missing file is refused', async (context) => {
 });
 
 test('reloads are serialized, and each reads the current text', async (context) => {
-  const { write, applied, watcher } = setUp(context);
+  const { write, applied, watcher } = await setUp(context);
   write('second');
   const replies = await Promise.all([watcher.reload('a'), watcher.reload('b')]);
   assert.deepEqual(

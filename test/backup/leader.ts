@@ -62,6 +62,7 @@ export const startLeader = async (t: TestContext, settings: Readonly<Record<stri
   const tasks = new LeaderTasks({ alarms, clock, log });
   const backups = openBackups({
     config,
+    storeFile: systemEffects.files,
     identity: { cluster: clusterIdFrom(cluster), name: nodeNameFrom('n1') },
     origin: () => undefined,
     neutralizedIndex: 0,

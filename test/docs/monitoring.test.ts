@@ -89,6 +89,7 @@ test('the dashboard rows are in troubleshooting order', () => {
     'stockade_change_streams',
     'stockade_log_entries',
     'stockade_log_last_sync_seconds',
+    'stockade_logging_dropped_lines_total',
     'stockade_maintenance_last_duration_seconds',
     'stockade_maintenance_last_timestamp_seconds',
     'stockade_maintenance_skipped_total',

@@ -1,5 +1,6 @@
 // Two voters whose Raft nodes run in the test process, so that tests can act as a peer or an API
 // server. Logs, writers, snapshots and TLS are real. There are no API servers.
+
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -22,6 +23,7 @@ import {
   type NodeServiceParts,
 } from '#server/api/node-service.ts';
 import { Permits } from '#server/api/permits.ts';
+import { openOutsideFiles } from '#server/outside-files.ts';
 import { openRaftNode } from '#server/raft-node.ts';
 import { createLogger } from '#telemetry/logger.ts';
 import { commandEntry, temporaryDirectory } from '#test/db/support.ts';
@@ -49,6 +51,7 @@ const openNode = async (path: string) => {
   const raftNode = await openRaftNode({
     config,
     effects,
+    outsideFiles: await openOutsideFiles(config),
     log,
     identity,
     supervisor,

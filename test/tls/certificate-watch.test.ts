@@ -92,7 +92,6 @@ test('TLS-26 a running node signs a new key with the old one, and registers it',
     },
     onReloaded: () => undefined,
   });
-  context.after(() => watch.stop());
   const outdated = readFileSync(join(directory, 'key-history.json'));
   const kindWith = (next: typeof files) => {
     files = next;

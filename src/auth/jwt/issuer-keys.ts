@@ -1,16 +1,18 @@
 // The published keys of an issuer (OpenID Connect Discovery 1.0, section 4). Unlike jose's remote
 // key set, this keeps its keys for a day while the issuer is down, pauses after failed fetches too,
 // and can tell whether the key of an open login is still published.
+
 import { createPublicKey, hash, type KeyObject } from 'node:crypto';
 import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
-import { get, type RequestOptions } from 'node:https';
+import { get } from 'node:https';
 import { getCACertificates } from 'node:tls';
 import type { JWK, JWTVerifyGetKey } from 'jose';
 import * as errors from 'jose/errors';
 import { createLocalJWKSet } from 'jose/jwks/local';
 import * as Type from 'typebox';
 import { messageOf } from '#errors.ts';
+import { type LookUp, toLookupFunction } from '#io/name-lookup.ts';
 import { parseMessage } from '#json/schema.ts';
 import { withBoundedContext } from '#tls/secure-context.ts';
 
@@ -27,18 +29,6 @@ const fetchTimeoutMs = 5000;
 const documentBytesMax = 2 ** 20;
 
 const configurationSchema = Type.Object({ issuer: Type.String(), jwks_uri: Type.String() });
-
-type LookUp = (host: string) => Promise<{ address: string; family: number }[]>;
-
-/** Node.js asks for all addresses, and tries them in turn. */
-const toLookupFunction =
-  (lookUp: LookUp): NonNullable<RequestOptions['lookup']> =>
-  (host, _options, reply) => {
-    lookUp(host).then(
-      (addresses) => reply(null, addresses),
-      (error: Error) => reply(error, []),
-    );
-  };
 
 export interface IssuerOptions {
   /** Returns CAs (PEM) for issuers' HTTPS certificates, in addition to those of Node.js. */

@@ -2,7 +2,7 @@
 // and renamed.
 import { join } from 'node:path';
 import { CodedError, messageOf } from '#errors.ts';
-import { type FileSystem, isDiskFull, systemErrorCode } from '#io/file-system.ts';
+import { type FileSystem, followLink, isDiskFull, systemErrorCode } from '#io/file-system.ts';
 import { readChunks } from '#io/large-file.ts';
 import { writeAccessHint } from '#io/write-access.ts';
 import type { BackupStore, UploadSource } from './backup-store.ts';
@@ -43,7 +43,8 @@ const copyInto = (
 export const openDirectoryStore = (directory: string, files: FileSystem): BackupStore => {
   const inDirectory = <Value>(work: () => Value): Value => {
     try {
-      if (files.status(directory)?.kind !== 'directory') throw new Error('no such directory');
+      if (files.status(followLink(directory))?.kind !== 'directory')
+        throw new Error('no such directory');
       return work();
     } catch (error) {
       const isReadOnly = systemErrorCode(error) === 'EROFS';

@@ -5,7 +5,7 @@ import * as Type from 'typebox';
 import { processEnvironment } from '#config/process-environment.ts';
 import { CodedError, messageOf } from '#errors.ts';
 import { isLoopback } from '#identity/loopback.ts';
-import { type FileSystem, followLink, readStart, systemFiles } from '#io/file-system.ts';
+import { type FileReader, type FileSystem, readStart, systemFiles } from '#io/file-system.ts';
 import { readPrivateFile } from '#io/private-path.ts';
 import { parseJsonFile } from '#json/schema.ts';
 import { closedObject, taggedUnion } from '#json/shapes.ts';
@@ -100,24 +100,37 @@ export const credentialEnvironment = (
   );
 
 /**
- * Reads and validates a store file. Relative paths are resolved against its directory.
+ * Reads and validates a store file, without touching the store. Relative paths are resolved against
+ * the file's directory.
  *
  * @throws CodedError `config_invalid`, or `file_permissions` if the file is not private
  */
-export const readStoreSettings = (path: string, files: FileSystem): StoreSettings => {
+export const readStoreSettings = (path: string, files: FileReader): StoreSettings => {
   const file = readStoreFile(path, files);
   const { recipients, identityFile } = file;
   return {
     ...(file.type === 's3'
       ? s3SettingsFrom(file, path, files)
-      : { kind: 'directory', path: followLink(resolve(dirname(path), file.path)) }),
+      : { kind: 'directory', path: resolve(dirname(path), file.path) }),
     ...(recipients !== undefined && { recipients }),
     ...(identityFile !== '' && { identityFile: resolve(dirname(path), identityFile) }),
   };
 };
 
+/** Yields the files that {@link readStoreSettings} reads: the store file, and the CA it names. */
+export function* storeFilePaths(path: string | undefined, files: FileReader): Generator<string> {
+  if (path === undefined) return;
+  yield path;
+  try {
+    const file = readStoreFile(path, files);
+    if (file.type === 's3' && file.ca !== '') yield resolve(dirname(path), file.ca);
+  } catch {
+    // Whoever uses the settings reports an invalid file.
+  }
+}
+
 /** The keys of a store file as they are written. @throws as {@link readStoreSettings} */
-export const readStoreFile = (path: string, files: FileSystem): Type.Static<typeof storeFile> => {
+export const readStoreFile = (path: string, files: FileReader): Type.Static<typeof storeFile> => {
   const text = readText(path, () => readPrivateFile(path, storeFileBytesMax, files));
   return parseJsonFile(storeFile, text, (reason) => invalidFile(path, reason)).value;
 };
@@ -127,7 +140,7 @@ export const readStoreFile = (path: string, files: FileSystem): Type.Static<type
  *
  * @throws CodedError `config_invalid`, or `file_permissions` if the file is not private
  */
-export const readIdentities = (path: string | undefined, files: FileSystem): readonly string[] => {
+export const readIdentities = (path: string | undefined, files: FileReader): readonly string[] => {
   if (path === undefined) return [];
   const text = readText(path, () => readPrivateFile(path, storeFileBytesMax, files));
   const identities = text.match(/^AGE-SECRET-KEY-\S+/gm);
@@ -166,7 +179,7 @@ const endpointFrom = (file: Type.Static<typeof s3File>, path: string): string =>
 const s3SettingsFrom = (
   file: Type.Static<typeof s3File>,
   path: string,
-  files: FileSystem,
+  files: FileReader,
 ): S3Settings => {
   const endpoint = endpointFrom(file, path);
   // Incomplete credentials are an error, so a mistake cannot silently select another identity.
@@ -188,7 +201,7 @@ const s3SettingsFrom = (
   };
 };
 
-const readCaFile = (path: string, files: FileSystem): string =>
+const readCaFile = (path: string, files: FileReader): string =>
   readText(path, () => readStart(path, caFileBytesMax, files, 'read-through-link'));
 
 const readText = (path: string, read: () => Buffer): string => {

@@ -1,83 +1,34 @@
-// Discovery through A, AAAA or SRV records. Lookups are not cached. They use c-ares, which bypasses
-// the hosts file.
-import { promises as dns } from 'node:dns';
-import { isIP } from 'node:net';
-import { resolveTimeoutMs } from '#transport/limits.ts';
-import { type Discovery, type Target, targetsAt, targetsMax } from './discovery.ts';
+// Discovery through A, AAAA or SRV records.
+import { singleFlight } from '#io/single-flight.ts';
+import { startThread } from '#io/start-thread.ts';
+import { withTimeout } from '#io/timers.ts';
+import { ThreadClient } from '#ipc/thread.ts';
+import type { Discovery } from './discovery.ts';
+import type { DnsService, DnsSettings } from './dns-thread.ts';
 
-export interface DnsSettings {
-  readonly name: string;
-  /** The peer port for A and AAAA records. SRV records include a port. */
-  readonly port: number;
-  /** Name servers as ip or ip:port. Empty for the system's. */
-  readonly servers: readonly string[];
-  /** The IP version that the nodes listen on, or 0 for both. */
-  readonly family: 0 | 4 | 6;
-}
+/** Queries have shorter timeouts of their own. This one is for a thread that hangs. */
+const lookupMsMax = 60_000;
 
-const triesPerQuery = 2;
+const thread = new ThreadClient<DnsService>(() =>
+  startThread(new URL('./dns-thread.ts', import.meta.url), { name: 'dns' }),
+);
 
-/** A missing record is an empty result, not a failure. */
-const isMissingRecord = (error: unknown): boolean =>
-  error instanceof Error &&
-  'code' in error &&
-  (error.code === 'ENODATA' || error.code === 'ENOTFOUND');
-
-const emptyIfMissing = async <DnsRecord>(
-  request: Promise<DnsRecord[]>,
-): Promise<readonly DnsRecord[]> => {
-  try {
-    return await request;
-  } catch (error) {
-    if (isMissingRecord(error)) return [];
-    throw error;
-  }
-};
-
-const createResolver = ({ servers }: DnsSettings): dns.Resolver => {
-  const resolver = new dns.Resolver({ timeout: resolveTimeoutMs, tries: triesPerQuery });
-  if (servers.length > 0) resolver.setServers([...servers]);
-  return resolver;
-};
-
-const resolveHosts = async (
-  resolver: dns.Resolver,
-  name: string,
-  family: DnsSettings['family'],
-): Promise<readonly string[]> => {
-  if (isIP(name) !== 0) return [name];
-  const [v4, v6] = await Promise.all([
-    family === 6 ? [] : emptyIfMissing(resolver.resolve4(name)),
-    family === 4 ? [] : emptyIfMissing(resolver.resolve6(name)),
-  ]);
-  return [...v4, ...v6].sort();
-};
-
-const stateless = {
-  claim: (proposal: string) => Promise.resolve(proposal),
-  close: () => Promise.resolve(),
+const discoveryBy = (method: keyof DnsService, settings: DnsSettings): Discovery => {
+  const lookUp = singleFlight(() => thread.call((remote) => remote[method](settings)));
+  return {
+    targets: async () => {
+      const targets = await withTimeout(lookUp(), lookupMsMax, undefined);
+      if (targets === undefined) throw new Error(`the lookup of ${settings.name} timed out`);
+      return targets;
+    },
+    claim: (proposal) => Promise.resolve(proposal),
+    close: () => Promise.resolve(),
+  };
 };
 
 /** Discovers one node per A or AAAA record. */
-export const dnsDiscovery = (settings: DnsSettings): Discovery => ({
-  targets: async () => {
-    const hosts = await resolveHosts(createResolver(settings), settings.name, settings.family);
-    return targetsAt(hosts.map((host) => ({ host, port: settings.port })));
-  },
-  ...stateless,
-});
+export const dnsDiscovery = (settings: DnsSettings): Discovery => discoveryBy('hosts', settings);
 
 /** Discovers one node per SRV record. */
-export const dnsSrvDiscovery = (settings: DnsSettings): Discovery => ({
-  targets: async () => {
-    const resolver = createResolver(settings);
-    const records = await emptyIfMissing(resolver.resolveSrv(settings.name));
-    return Promise.all(
-      records.slice(0, targetsMax).map(async ({ name, port }): Promise<Target> => {
-        const hosts = await resolveHosts(resolver, name, settings.family);
-        return { text: `${name}:${port}`, addresses: hosts.map((host) => ({ host, port })) };
-      }),
-    );
-  },
-  ...stateless,
-});
+export const dnsSrvDiscovery = (settings: DnsSettings): Discovery =>
+  discoveryBy('services', settings);

@@ -5,6 +5,7 @@ import type { IncomingMessage } from 'node:http';
 import { request as secureRequest } from 'node:https';
 import { messageOf } from '#errors.ts';
 import { readBounded } from '#io/file-streams.ts';
+import { lookUp, toLookupFunction } from '#io/name-lookup.ts';
 import { plainHttp } from '#io/plain-http.ts';
 import { withBoundedContext } from '#tls/secure-context.ts';
 
@@ -71,6 +72,7 @@ const sendRequest = async (
     method,
     headers: body === undefined ? headers : { ...headers, 'content-type': 'application/json' },
     agent: false as const,
+    lookup: toLookupFunction(lookUp),
     signal: AbortSignal.timeout(requestTimeoutMs),
   };
   const tls = { minVersion: 'TLSv1.2' as const, ca, cert: certificate, key };

@@ -50,7 +50,7 @@ export interface AdmissionContext {
   /** Returns the current text of the auth file. */
   readonly authFile: () => string;
   /** Returns the settings for a new voter. */
-  readonly settings: () => JoinSettings;
+  readonly settings: () => Promise<JoinSettings>;
   readonly log: Logger;
   readonly refusals: ThrottledLog;
   readonly wallMs: () => number;
@@ -135,7 +135,7 @@ export class Admission {
     const users = authFile();
     await membership.request({ type: 'admit-offline', member: joiningNode, readReplica });
     log.info({ audit: 'joined', name: joiningNode.name, from: 'a file', keyPin }, 'a node joined');
-    const record = this.#recordFor(joiningNode.name);
+    const record = await this.#recordFor(joiningNode.name);
     return { authFile: users, clusterRecord: record.toString('base64') };
   }
 
@@ -244,15 +244,15 @@ export class Admission {
     return {
       ...certificates,
       authFile: users,
-      clusterRecord: this.#recordFor(joiningNode.name),
+      clusterRecord: await this.#recordFor(joiningNode.name),
     };
   }
 
   /** The cluster record for a new member. A read replica never leads: it gets no settings. */
-  #recordFor(name: string): Buffer {
+  async #recordFor(name: string): Promise<Buffer> {
     const { members, settings } = this.#context;
     const isVoter = members.record(name)?.readReplica !== true;
-    const joinSettings = isVoter ? JSON.stringify(settings()) : '';
+    const joinSettings = isVoter ? JSON.stringify(await settings()) : '';
     return encodeClusterRecord({ ...members.committed, users: '', joinSettings });
   }
 

@@ -5,7 +5,6 @@ import type { Logger } from '#telemetry/logger.ts';
 import { type CertificateExpiry, peerExpiries } from '#tls/certificate-expiry.ts';
 import {
   MaterialWatch,
-  materialPollIntervalMs,
   type ReloadableMaterial,
   type ReloadResult,
 } from '#tls/reloadable-material.ts';
@@ -27,7 +26,6 @@ export interface PeerCertificatesOptions {
 export interface PeerCertificates {
   /** Checks the files now. */
   reload(): ReloadResult;
-  stop(): void;
 }
 
 const maybeRegisterKey = async (options: PeerCertificatesOptions): Promise<void> => {
@@ -41,7 +39,7 @@ const maybeRegisterKey = async (options: PeerCertificatesOptions): Promise<void>
   }
 };
 
-/** Polls the certificate files until `stop` is called. */
+/** The caller polls with `reload`. */
 export const watchPeerCertificates = (options: PeerCertificatesOptions): PeerCertificates => {
   const { material, log, onReloaded } = options;
   const watch = new MaterialWatch({
@@ -57,6 +55,5 @@ export const watchPeerCertificates = (options: PeerCertificatesOptions): PeerCer
     if (result.kind !== 'reloaded') void maybeRegisterKey(options);
     return result;
   };
-  const timer = setInterval(reload, materialPollIntervalMs);
-  return { reload, stop: () => clearInterval(timer) };
+  return { reload };
 };

@@ -1,8 +1,9 @@
 // On the node that has the CA keys: watches the certificates of all members, and starts a job when
 // one is due. Only the job reads the keys, and it exits when it is done.
 import type { NodeConfig } from '#config/config.ts';
+import type { ConfiguredFiles } from '#configured-files/file-group.ts';
+import { tryRefresh } from '#configured-files/file-group.ts';
 import { toCodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
 import { type Job, startJob } from '#ipc/job.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -23,7 +24,8 @@ export interface AutomaticRenewalOptions {
   readonly settings: NodeConfig['ca'];
   readonly service: RenewalService;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
-  readonly files: FileSystem;
+  /** Has `ca.directory`. */
+  readonly files: ConfiguredFiles;
   readonly log: Logger;
 }
 
@@ -70,6 +72,7 @@ export class AutomaticRenewal implements Disposable {
   /** Returns the delay before the next check, and what would prevent a later renewal. */
   async #check(directory: string): Promise<{ nextMs: number; obstacle?: string | undefined }> {
     const { service, files, log } = this.#options;
+    await tryRefresh(files);
     // The operator has taken the CA offline. The expiry alarm says when it is needed.
     if (files.status(directory) === undefined) return { nextMs: idleMs };
     const { reports, missing, lifetimeMs, hasQuorum } = await service.surveyCertificates();

@@ -1,6 +1,7 @@
 // Renewal of a node that was off until a certificate expired. It cannot connect to anyone, so it
 // listens with the expired certificate and waits. A voter calls it over a connection of its own,
 // and recognizes it by the key on record. Running nodes never accept an expired certificate.
+
 import { X509Certificate } from 'node:crypto';
 import { setTimeout } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
@@ -8,6 +9,7 @@ import type { Members } from '#cluster/membership/members.ts';
 import { OwnKey } from '#cluster/peers/own-key.ts';
 import { PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { NodeConfig } from '#config/config.ts';
+import { blockingFiles } from '#configured-files/file-group.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError, messageOf } from '#errors.ts';
@@ -151,14 +153,14 @@ const acceptRenewal = async (
   effects: NodeEffects,
   log: Logger,
 ): Promise<AsyncDisposable> => {
-  const { files } = effects;
-  const own = new OwnCertificates(config, identity, effects, log);
-  const respond = (order: Order | undefined) => {
+  const files = blockingFiles;
+  const own = new OwnCertificates(config, identity, { files, clock: effects.clock }, log);
+  const respond = async (order: Order | undefined) => {
     // Without its log, the node cannot tell whether the caller is a voter.
     if (order?.change.trust !== undefined) {
       throw new CodedError('not_ready', 'it accepts a new CA only after it has started');
     }
-    if (order !== undefined) own.install(order);
+    if (order !== undefined) await own.install(order);
     return own.report([]);
   };
   const calls = new PeerCalls({ call: () => undefined });

@@ -1,14 +1,16 @@
 // A node's side of renewal: it reports its certificates, makes its next keys, and installs what a
 // CA that it already trusts has signed. Certificates and CAs of another PKI are left alone.
+
 import { createPublicKey, verify, X509Certificate } from 'node:crypto';
 import { dirname } from 'node:path';
 import type { NodeConfig } from '#config/config.ts';
+import type { ConfiguredFiles } from '#configured-files/file-group.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError, toCodedError } from '#errors.ts';
-import type { NodeEffects } from '#io/effects.ts';
+import type { Clock } from '#io/clock.ts';
 import { type FileSystem, publicFileMode } from '#io/file-system.ts';
-import { canWriteTo, writeAccessHint } from '#io/write-access.ts';
-import { type AtomicWrite, pendingPathOf, replaceFiles } from '#io/write-file-atomically.ts';
+import { writeAccessHint } from '#io/write-access.ts';
+import { type AtomicWrite, pendingPathOf } from '#io/write-file-atomically.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { newPrivateKey } from '#tls/build-certificate.ts';
 import { type AuthorityKind, parseCertificateBlocks } from '#tls/certificate.ts';
@@ -28,15 +30,25 @@ export type CertificatePaths = Pick<NodeConfig, 'peer' | 'http'>;
 /** A key is not kept waiting for long, so that a renewed key is really new. */
 const nextKeysMsMax = 3_600_000;
 
+interface CertificateEffects {
+  readonly files: ConfiguredFiles;
+  readonly clock: Clock;
+}
+
 export class OwnCertificates {
   readonly #paths: CertificatePaths;
   readonly #self: ExpectedNode;
-  readonly #effects: NodeEffects;
+  readonly #effects: CertificateEffects;
   readonly #log: Logger;
   /** Private keys as PEM. They reach the disk only together with their certificates. */
   #next: { readonly peer: string; readonly https: string; readonly madeMs: number } | undefined;
 
-  constructor(paths: CertificatePaths, self: ExpectedNode, effects: NodeEffects, log: Logger) {
+  constructor(
+    paths: CertificatePaths,
+    self: ExpectedNode,
+    effects: CertificateEffects,
+    log: Logger,
+  ) {
     this.#paths = paths;
     this.#self = self;
     this.#effects = effects;
@@ -49,7 +61,7 @@ export class OwnCertificates {
       this.#next = undefined;
     }
     const certificates = { peer: this.#builtInLeaf('peer'), https: this.#builtInLeaf('https') };
-    const readOnlyDirectory = findReadOnlyDirectory(
+    const readOnlyDirectory = this.#findReadOnlyDirectory(
       leafNames
         .filter((leaf) => certificates[leaf] !== '')
         .map((leaf) => leafPathsOf(this.#paths, leaf))
@@ -71,7 +83,7 @@ export class OwnCertificates {
    * @throws CodedError `unauthenticated` unless a trusted CA has signed the order for this node's
    *   next keys; `certificate_invalid` if the result would not be valid here; `storage_failed`
    */
-  install({ change, signature }: Order): void {
+  async install({ change, signature }: Order): Promise<void> {
     // Only a CA of the same kind may introduce a CA. A node that requests no client certificates
     // has no client CA, so either may deliver certificates.
     const kinds: AuthorityKind[] = change.trust ? [change.trust.kind] : ['peer', 'client'];
@@ -88,13 +100,20 @@ export class OwnCertificates {
       );
     }
     try {
-      const writes = change.trust ? this.#trustFile(change.trust) : this.#leafFiles(change);
-      const readOnly = findReadOnlyDirectory(writes.map(({ path }) => path));
+      const writes = this.#consume(change);
+      const readOnly = this.#findReadOnlyDirectory(writes.map(({ path }) => path));
       if (readOnly !== undefined) throw new Error(describeReadOnly(this.#self.name, readOnly));
-      replaceFiles(writes, this.#effects.files);
+      await this.#effects.files.replace(writes);
       this.#log.info({ audit: 'certificates', files: writes.map(({ path }) => path) }, 'renewed');
     } catch (error) {
       throw toCodedError(error, 'storage_failed');
+    }
+  }
+
+  /** Returns the files to write, and uses up the next keys, so that no order is accepted twice. */
+  #consume(change: Change): readonly AtomicWrite[] {
+    try {
+      return change.trust ? this.#trustFile(change.trust) : this.#leafFiles(change);
     } finally {
       this.#next = undefined;
     }
@@ -164,10 +183,12 @@ export class OwnCertificates {
   #read(path: string): string {
     return readPublicText(path, this.#effects.files);
   }
-}
 
-const findReadOnlyDirectory = (paths: readonly string[]): string | undefined =>
-  paths.map(dirname).find((directory) => !canWriteTo(directory));
+  #findReadOnlyDirectory(paths: readonly string[]): string | undefined {
+    const readOnly = paths.find((path) => !this.#effects.files.canReplace(path));
+    return readOnly && dirname(readOnly);
+  }
+}
 
 /** Why a member cannot install certificates, and what to do. */
 export const describeReadOnly = (member: string, directory: string): string =>

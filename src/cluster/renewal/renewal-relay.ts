@@ -1,8 +1,10 @@
 // Connects the process that holds the CA keys to the members. Only a voter relays, and only to
 // members that are not denied, so denied and removed nodes are never offered a certificate.
+
 import type { Members } from '#cluster/membership/members.ts';
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { Peers } from '#cluster/peers/peers.ts';
+import type { ConfiguredFiles } from '#configured-files/file-group.ts';
 import { CodedError, messageOf } from '#errors.ts';
 import type { ExpectedNode } from '#tls/material.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
@@ -22,6 +24,8 @@ export interface RenewalRelayOptions {
   readonly self: ExpectedNode;
   readonly lifetimeMs: number;
   readonly own: OwnCertificates;
+  /** The files that `own` reads. */
+  readonly files: Pick<ConfiguredFiles, 'refresh'>;
   readonly members: Members;
   readonly peers: Pick<Peers, 'calls' | 'transport'>;
   readonly material: () => PeerMaterial;
@@ -100,9 +104,10 @@ export class RenewalRelay implements RenewalService {
   }
 
   async #respond(order: Order | undefined): Promise<Report> {
-    const { own, members, peers, reload } = this.#options;
+    const { own, files, members, peers, reload } = this.#options;
+    await files.refresh();
     if (order !== undefined) {
-      own.install(order);
+      await own.install(order);
       await reload();
     }
     // A read replica could keep an old connection open, and so hold up a rotation on every voter.

@@ -2,6 +2,7 @@
 
 import { Admission } from '#cluster/join/admission.ts';
 import type { RenewalService } from '#cluster/renewal/renewal-messages.ts';
+import { tryRefresh } from '#configured-files/file-group.ts';
 import { toCodedError } from '#errors.ts';
 import type { NodeUsers } from '#server/node-users.ts';
 import type { RaftNode } from '#server/raft-node.ts';
@@ -38,7 +39,10 @@ export const openAdmin = async (options: AdminOptions): Promise<OpenAdmin> => {
     members,
     membership,
     authFile: () => users.text,
-    settings: () => offeredSettings(config, effects.files),
+    settings: async () => {
+      await tryRefresh(node.outsideFiles.storeFile);
+      return offeredSettings(config, node.outsideFiles.storeFile);
+    },
     log,
     refusals: new ThrottledLog(log, () => effects.clock.monotonicMs()),
     wallMs: () => effects.clock.wallMs(),

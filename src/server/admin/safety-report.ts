@@ -31,9 +31,12 @@ export const collectSafetyReport = async (node: RaftNode) => {
 };
 
 /** Null unless this node has `backup.auto`. */
-const describeBackups = async ({ config, backups }: RaftNode) => {
+const describeBackups = async ({ config, backups, outsideFiles }: RaftNode) => {
   if (backups === undefined) return null;
-  const error = await backups.sharing.tryNow().then(() => undefined, toCodedError);
+  const error = await outsideFiles.storeFile
+    .refresh()
+    .then(() => backups.sharing.tryNow())
+    .then(() => undefined, toCodedError);
   const { archive, backups: schedule } = backups.status();
   const newest = archive.ranges.findLast(({ timeline }) => timeline === archive.timeline);
   return {

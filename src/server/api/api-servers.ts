@@ -22,7 +22,7 @@ import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import type { CallResponse } from '#transport/transport.ts';
 import type { ApiHealth } from './api-health.ts';
 import type { ApiService } from './api-service.ts';
-import { createHostService } from './host-service.ts';
+import { createHostService, type HostFiles } from './host-service.ts';
 import type { ListeningHandle } from './listening-handle.ts';
 import type { ApiServerStart, ViewPush } from './node-rpc.ts';
 
@@ -59,6 +59,7 @@ export interface ApiServersOptions {
   readonly authText: () => string;
   /** Resolves to the bound socket when the servers may listen. */
   readonly handle: Promise<ListeningHandle>;
+  readonly files: HostFiles;
   readonly log: Logger;
   /** Absent while the node waits for its cluster, and so has no database. */
   readonly health?: ApiHealth;
@@ -252,7 +253,7 @@ export class ApiServers {
       onClose: () => this.#onExit(server),
     });
     channel.serve(serviceFor(channel, this));
-    channel.serve(createHostService(start.config));
+    channel.serve(createHostService(start.config, this.#options.files));
     this.#lastNumber += 1;
     const number = this.#lastNumber;
     const server: ApiServerProcess = {

@@ -18,6 +18,7 @@ import type { NodeUsers } from '#server/node-users.ts';
 import type { RaftNode } from '#server/raft-node.ts';
 import { killAnywhere, killHere, runningQueries } from '#server/running-queries.ts';
 import { collectStatus } from '#server/status.ts';
+import type { LogSink } from '#telemetry/log-sink.ts';
 import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';
 import type { ApiServers } from './api-servers.ts';
 import type { PermitKind, Permits } from './permits.ts';
@@ -27,6 +28,7 @@ export interface NodeServiceParts {
   readonly apiServers: ApiServers;
   readonly users: Pick<NodeUsers, 'reload' | 'text'>;
   readonly audit: Pick<AuditLog, 'record' | 'state' | 'recentDenials'>;
+  readonly logSink: Pick<LogSink, 'droppedLines'>;
   readonly permits: Permits;
   /** Work is running that may take much memory or temporary space. */
   readonly onSlowWork: () => void;
@@ -45,7 +47,7 @@ const malformedCommand = refused('bad_request', 'the command cannot be read');
 /** The methods for the API server at the other end of `channel`. */
 export const createNodeService = (
   channel: Channel,
-  { node, apiServers, users, audit, permits, onSlowWork }: NodeServiceParts,
+  { node, apiServers, users, audit, logSink, permits, onSlowWork }: NodeServiceParts,
 ) => ({
   /** Replicates a command. */
   propose: (proposal: BackendProposal): WriteReply | Promise<WriteReply> =>
@@ -133,7 +135,7 @@ export const createNodeService = (
   status: () => collectStatus(node, apiServers, audit.state),
 
   /** The metrics of all processes. */
-  metrics: () => collectMetrics(node, apiServers, audit.state),
+  metrics: () => collectMetrics(node, apiServers, audit.state, logSink.droppedLines),
 
   /** The requests of all API servers. */
   queries: () => runningQueries(node, apiServers),

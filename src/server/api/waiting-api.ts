@@ -3,6 +3,7 @@
 
 import { type AuditLog, createChildRecorder } from '#audit/audit-log.ts';
 import type { NodeConfig } from '#config/config.ts';
+import { blockingFiles } from '#configured-files/file-group.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -64,6 +65,7 @@ export class WaitingApi {
     const servers = await ApiServers.start({
       start: { ...start, awaitsCluster: true },
       handle: Promise.resolve(handle),
+      files: { certificates: blockingFiles, issuerCa: blockingFiles },
       log,
       authText: () => authText,
       denied: () => [],

@@ -12,6 +12,7 @@ import type { RecordChanges } from '#cluster/membership/record-changes.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { CodedError, describeFailure, toCodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
+import type { FileReader } from '#io/file-system.ts';
 import { pollUntil } from '#io/timers.ts';
 import type { ArchiveOrigin, ArchivePosition } from '#protocol/member.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
@@ -24,6 +25,7 @@ const clusterIdBytes = 4;
 
 interface NodeOptions {
   readonly config: NodeConfig;
+  readonly storeFile: FileReader;
   readonly effects: NodeEffects;
   readonly log: Logger;
 }
@@ -71,10 +73,10 @@ const noStoreError = (): CodedError =>
     hint: 'Give every voter the same backup settings.',
   });
 
-const storeOf = ({ config, effects }: NodeOptions) => {
+const storeOf = ({ config, storeFile }: NodeOptions) => {
   const { store } = config.backup.auto;
   if (store === undefined) throw noStoreError();
-  return readStoreSettings(store, effects.files);
+  return readStoreSettings(store, storeFile);
 };
 
 const fetchState = (options: NodeOptions, { cluster, timeline, index }: ArchivePosition) => {

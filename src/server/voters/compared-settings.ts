@@ -6,7 +6,7 @@ import type { NodeConfig } from '#config/config.ts';
 import { belongsToCluster } from '#config/scopes.ts';
 import { settings } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
+import type { FileReader } from '#io/file-system.ts';
 
 type Compared = Profile['settings'][number];
 
@@ -47,7 +47,7 @@ export const comparedConfig = ({ givenTexts }: NodeConfig, cluster: string): Com
 export const comparedStore = (
   config: NodeConfig,
   cluster: string,
-  files: FileSystem,
+  files: FileReader,
 ): Compared[] => {
   const path = config.backup.auto.store;
   if (path === undefined) return [];

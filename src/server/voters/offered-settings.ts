@@ -6,11 +6,11 @@ import type { NodeConfig } from '#config/config.ts';
 import { scopeOf } from '#config/scopes.ts';
 import { settings } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
+import type { FileReader } from '#io/file-system.ts';
 import { certificateBlocksIn } from '#tls/certificate.ts';
 
 /** Reads the store file again, because it can change while the node runs. */
-export const offeredSettings = (config: NodeConfig, files: FileSystem): JoinSettings => {
+export const offeredSettings = (config: NodeConfig, files: FileReader): JoinSettings => {
   const given = Object.entries(config.givenTexts).map(([key, text]) => ({ key, text }));
   const copied = given.filter(({ key }) => scopeOf(key) === 'cluster');
   const missing = given
@@ -33,13 +33,12 @@ export const offeredSettings = (config: NodeConfig, files: FileSystem): JoinSett
 };
 
 /** Lists what is copied, so that a key that is added to store files stays here by default. */
-const offeredStore = (path: string, files: FileSystem): NonNullable<JoinSettings['store']> => {
+const offeredStore = (path: string, files: FileReader): NonNullable<JoinSettings['store']> => {
   const file = readStoreFile(path, files);
   const store = readStoreSettings(path, files);
   const encryption = file.recipients === undefined ? {} : { recipients: file.recipients };
   const missing = file.identityFile === '' ? [] : ['identityFile'];
   if (file.type === 'directory') {
-    // Not `store.path`: a symbolic link may lead elsewhere on the other machine.
     const directory = resolve(dirname(path), file.path);
     return { file: { type: 'directory', path: directory, ...encryption }, missing };
   }

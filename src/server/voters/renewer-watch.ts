@@ -10,7 +10,7 @@ import {
 } from '#cluster/peers/profile-message.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
-import type { FileSystem } from '#io/file-system.ts';
+import type { FileReader } from '#io/file-system.ts';
 import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
 import { parseMessage } from '#json/schema.ts';
 
@@ -21,14 +21,17 @@ const advice =
   'Copy authority/ to a voter and set ca.directory there, or set ca.manual to renew by hand. See docs/guides/certificates.md.';
 
 /** This node's part in renewal. An operator may take the CA keys offline at any time. */
-export const ownRenewal = ({ ca }: NodeConfig, files: FileSystem): Profile['renewal'] => {
+export const ownRenewal = ({ ca }: NodeConfig, files: FileReader): Profile['renewal'] => {
   if (ca.directory !== undefined && hasAuthority(ca.directory, files)) return 'automatic';
   return ca.manual ? 'manual' : 'none';
 };
 
-const hasAuthority = (directory: string, files: FileSystem): boolean => {
+/** The file that tells a directory with CA keys from an empty one. */
+export const authorityFileIn = (directory: string): string => join(directory, 'authority.json');
+
+const hasAuthority = (directory: string, files: FileReader): boolean => {
   try {
-    return files.status(join(directory, 'authority.json')) !== undefined;
+    return files.status(authorityFileIn(directory)) !== undefined;
   } catch {
     // A copy that belongs to another user renews nothing.
     return false;

@@ -1,9 +1,12 @@
 // Keeps the voters informed of each other's settings and of who renews certificates. Two voters
 // exchange their profiles when they connect and when one changes, so an idle cluster sends none.
 // Every voter keeps track, so that a new leader need not start over. Only the leader raises alarms.
+
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { KnownVoter, Profile } from '#cluster/peers/profile-message.ts';
 import type { NodeConfig } from '#config/config.ts';
+import type { ConfiguredFiles } from '#configured-files/file-group.ts';
+import { tryRefresh } from '#configured-files/file-group.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import type { LeaderTask, LeaderTasks } from '#replication/leader-tasks.ts';
@@ -31,6 +34,8 @@ export interface VoterProfilesOptions {
   readonly calls: Pick<PeerCalls, 'serve' | 'tryCall'>;
   readonly tasks: LeaderTasks;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
+  readonly storeFile: ConfiguredFiles;
+  readonly authority: ConfiguredFiles;
   readonly effects: NodeEffects;
 }
 
@@ -55,7 +60,7 @@ export class VoterProfiles {
       retry: { firstMs: retryMs, maxMs: intervalMs },
       failure: 'the voter that renews certificates cannot be recorded',
     });
-    calls.serve(peerCalls.exchangeProfiles, (profile, from) => {
+    calls.serve(peerCalls.exchangeProfiles, async (profile, from) => {
       this.#received.set(from, profile);
       this.updateSoon();
       return this.#ownProfile();
@@ -80,7 +85,7 @@ export class VoterProfiles {
 
   /** Asks all voters now. A read replica may not ask, and gets none. */
   async survey(): Promise<readonly KnownVoter[]> {
-    const own = this.#ownProfile();
+    const own = await this.#ownProfile();
     await Promise.all(this.#connectedPeers().map((name) => this.#exchange(name, own)));
     this.updateSoon();
     return this.#known(own);
@@ -88,7 +93,7 @@ export class VoterProfiles {
 
   /** Returns the delay before the next update. */
   async #update(): Promise<number> {
-    const own = this.#ownProfile();
+    const own = await this.#ownProfile();
     const isOutdated = (name: string): boolean => this.#sent.get(name) !== JSON.stringify(own);
     const outdated = this.#connectedPeers().filter(isOutdated);
     await Promise.all(outdated.map((name) => this.#exchange(name, own)));
@@ -127,11 +132,12 @@ export class VoterProfiles {
     this.#sent.set(name, JSON.stringify(own));
   }
 
-  #ownProfile(): Profile {
-    const { config, identity, effects } = this.#options;
+  async #ownProfile(): Promise<Profile> {
+    const { config, identity, storeFile, authority } = this.#options;
+    await tryRefresh(storeFile, authority);
     return {
-      settings: [...this.#configured, ...comparedStore(config, identity.cluster, effects.files)],
-      renewal: ownRenewal(config, effects.files),
+      settings: [...this.#configured, ...comparedStore(config, identity.cluster, storeFile)],
+      renewal: ownRenewal(config, authority),
       appointment: this.#renewer.appointment,
     };
   }

@@ -1,4 +1,5 @@
 // Both sides of renewal and rotation on real files, with direct calls in place of the network.
+
 import assert from 'node:assert/strict';
 import { createPublicKey, sign, X509Certificate } from 'node:crypto';
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
@@ -18,6 +19,7 @@ import {
   type RenewalService,
   type Report,
 } from '#cluster/renewal/renewal-messages.ts';
+import { blockingFiles } from '#configured-files/file-group.ts';
 import { readDirectoryIdentity } from '#data-directory/node-files.ts';
 import { openHttpsMaterial, openPeerMaterial } from '#data-directory/tls-material.ts';
 import { nodeNameFrom, userNameFrom } from '#identity/names.ts';
@@ -53,7 +55,7 @@ const setUp = (t: TestContext, count = 2) => {
       name,
       config,
       read,
-      own: new OwnCertificates(config, identity, systemEffects, log),
+      own: new OwnCertificates(config, identity, { ...systemEffects, files: blockingFiles }, log),
       leaf: (file: string) => new X509Certificate(read(`${file}.crt`)),
       /** Throws unless the node could start with its files. */
       load: () => [
@@ -81,7 +83,7 @@ const setUp = (t: TestContext, count = 2) => {
     }),
     orderCertificates: async ({ name, order }) => {
       sent.push(order);
-      node(name).own.install(order);
+      await node(name).own.install(order);
       return node(name).own.report([]);
     },
   };
@@ -107,10 +109,10 @@ const setUp = (t: TestContext, count = 2) => {
         ...options,
       }),
     /** Sends n2 a change with the signature of any key. */
-    order: (change: Change, key: string): void => {
+    order: (change: Change, key: string): Promise<void> => {
       const { own } = node('n2');
       const signature = sign('sha256', orderBytes('n2', own.report([]).nextKeys, change), key);
-      own.install({ change, signature: signature.toString('base64') });
+      return own.install({ change, signature: signature.toString('base64') });
     },
     assertAllConnect: (): void => {
       for (const one of nodes) {
@@ -179,24 +181,24 @@ test("ROLL-04 an old copy of the CA keeps a member's newer hosts, and gives them
 test('ROLL-04 an order is valid once, and only for the node that it was made for', async (t) => {
   const { renew, sent, node } = setUp(t);
   await renew();
-  for (const order of sent) assert.throws(() => node('n2').own.install(order), denied);
+  for (const order of sent) await assert.rejects(() => node('n2').own.install(order), denied);
   assert.equal(sent.length, 2);
 });
 
-test("ROLL-05 neither a member's key nor the other CA can install a CA or a certificate", (t) => {
+test("ROLL-05 neither a member's key nor the other CA can install a CA or a certificate", async (t) => {
   const { authority, node, order } = setUp(t);
   const forged = createAuthority({ kind: 'peer', cluster: authority.cluster, generation: 2 });
   const trust = { kind: 'peer', bundle: forged.certificate + authority.trust('peer') } as const;
   for (const key of [node('n1').read('peer.key'), forged.key, authority.key('client')]) {
-    assert.throws(() => order({ trust }, key), denied);
+    await assert.rejects(() => order({ trust }, key), denied);
   }
   const https = { certificates: { https: node('n1').read('https.crt') } };
-  assert.throws(() => order(https, node('n1').read('peer.key')), denied);
-  order({ trust }, authority.key('peer'));
+  await assert.rejects(() => order(https, node('n1').read('peer.key')), denied);
+  await order({ trust }, authority.key('peer'));
   assert.equal(node('n2').read('peer-ca.crt'), trust.bundle);
 });
 
-test('a node refuses a signed order that would leave it with unusable files', (t) => {
+test('a node refuses a signed order that would leave it with unusable files', async (t) => {
   const { authority, node, order, assertAllConnect } = setUp(t);
   const issue = (name: string, notBeforeMs?: number): Change => {
     const key = createPublicKey(node('n2').own.report([]).nextKeys.peer);
@@ -209,7 +211,7 @@ test('a node refuses a signed order that would leave it with unusable files', (t
     [() => issue('n2', Date.now() + dayMs), /is not valid before/],
     [() => ({ trust: { kind: 'peer', bundle } }) as const, /does not chain/],
   ] as const) {
-    assert.throws(() => order(change(), authority.key('peer')), message);
+    await assert.rejects(() => order(change(), authority.key('peer')), message);
   }
   assertAllConnect();
 });

@@ -1,10 +1,12 @@
 // Voters that compare their settings and watch the renewing node. They have real files and calls,
 // a clock that the test advances, and direct delivery in place of the network.
+
 import assert from 'node:assert/strict';
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
+import { blockingFiles } from '#configured-files/file-group.ts';
 import { nodeNameFrom } from '#identity/names.ts';
 import { systemEffects } from '#io/effects.ts';
 import { VoterProfiles } from '#server/voters/voter-profiles.ts';
@@ -46,6 +48,8 @@ class Voters {
         members: this.#members,
         isLeader: () => this.leader === name,
         transport: { isUp: (peer) => this.#running.has(peer) },
+        storeFile: blockingFiles,
+        authority: blockingFiles,
         effects: { ...systemEffects, clock },
       });
     }

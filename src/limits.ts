@@ -122,9 +122,6 @@ export const transactionTotalMs = 120_000;
 /** How long a read waits for acknowledged writes to become visible in the database file. */
 export const visibleWaitMs = 5000;
 
-/** How long weak reads on a new leader wait for entries of earlier terms to be applied. */
-export const leadershipTransferMs = 3000;
-
 /**
  * The largest statement that waits for the writer together with its BEGIN. The write queue does not
  * count these bytes. One more call means little to a larger statement.

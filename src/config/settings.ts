@@ -282,6 +282,11 @@ export const sections = {
       [100, 60_000],
       'An election starts after one to two times this long without a leader.',
     ),
+    catchUpMs: integer(
+      40_000,
+      [0, hourMs],
+      'How long a leader that is told to stop or to transfer goes on serving, until a successor has nearly applied the log.',
+    ),
     segmentBytes: integer(16 * MiB, [MiB, GiB], 'Size of one file of the Raft log.'),
     trailingEntries: integer(
       500_000,

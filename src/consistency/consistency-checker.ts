@@ -19,6 +19,7 @@ import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 import { nodeId } from '#raft/types.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
+import type { WriterProgress } from '#replication/progress/writer-progress.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -46,6 +47,7 @@ export interface ConsistencyCheckerOptions {
   readonly raftLog: DurableLog;
   readonly driver: RaftDriver;
   readonly feed: ApplyFeed;
+  readonly writer: WriterProgress;
   readonly members: Members;
   readonly calls: PeerCalls;
   readonly leadership: Leadership;
@@ -114,6 +116,7 @@ export class ConsistencyChecker {
     this.#stall = new StallDetector({
       raft,
       feed,
+      writer: options.writer,
       log: raftLog,
       calls,
       quarantine,
@@ -178,6 +181,26 @@ export class ConsistencyChecker {
   /** Whether this node may serve reads and writes. */
   get canServe(): boolean {
     return !this.refusesReads && !this.#stall.isStalled;
+  }
+
+  /** Whether a committed entry cannot be applied; see stall.ts. */
+  get isStalled(): boolean {
+    return this.#stall.isStalled;
+  }
+
+  /**
+   * On a leader: whether the entry that has stalled is itself at fault. This node's disk works and
+   * no voter has got further, so there is no newer data to wait for.
+   */
+  get isStalledForGood(): boolean {
+    const { feed, diskError } = this.#options;
+    if (!this.#stall.isStalled || diskError() !== '') return false;
+    return this.#voters.every((name) => (this.appliedIndexOf(name) ?? 0) <= feed.appliedIndex);
+  }
+
+  /** On the leader: the last entry that a follower has applied, if it has reported one. */
+  appliedIndexOf(name: string): number | undefined {
+    return this.#comparison.appliedIndexOf(name) || undefined;
   }
 
   /** Whether this replica's data is wrong, or will stay out of date until it is replaced. */
@@ -275,13 +298,9 @@ export class ConsistencyChecker {
 
   #tickAsLeader(): void {
     const { raft, feed, checkHours } = this.#options;
-    const { stuckThrough } = this.#stall;
     if (this.quarantine.mark !== undefined) {
       this.#policy.transferLeadership(this.#voters);
-    } else if (stuckThrough !== undefined) {
-      const isPastStall = (name: string) => this.#comparison.appliedIndexOf(name) >= stuckThrough;
-      this.#policy.transferLeadership(this.#voters.filter(isPastStall));
-    } else if (feed.blocked === undefined) {
+    } else if (!this.#stall.isStalled && feed.blocked === undefined) {
       this.#policy.tick(this.#compareOutcomes(), raft.commitIndex);
       this.#contentCheck.maybeRun(checkHours);
     }

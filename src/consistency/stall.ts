@@ -1,8 +1,10 @@
-// Detects a committed entry that is overdue by several seconds. The node raises an alarm and
-// reports not ready, but keeps logging and voting. A leader refuses writes and transfers leadership
-// to a node that has applied the entry. A follower requests a snapshot, which kills its writer, if
-// the leader applied the entry long ago or has a different one (after `stockade recover
-// --neutralize`).
+// Detects a committed entry that cannot be applied: the writer has done no work on it for seconds,
+// or far more than its leader did. A long statement is neither, however busy the machine is.
+//
+// The node raises an alarm, reports not ready and refuses writes, but keeps logging and voting. A
+// follower requests a snapshot, which kills its writer, if the leader applied the entry long ago or
+// has a different one (after `stockade recover --neutralize`). For a leader, see
+// replication/progress/leader-progress.ts.
 
 import { digestEntriesMax, type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { damageAdvice, indicatesCorruption } from '#db/sqlite/damage.ts';
@@ -11,16 +13,18 @@ import { entryDigest } from '#log/entry-digest.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type LogIndex, logIndex } from '#raft/types.ts';
 import type { ApplyFeed, StuckEntries } from '#replication/apply-feed.ts';
+import type { WriterProgress } from '#replication/progress/writer-progress.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
-import { callTimeoutMs, stallMs } from './limits.ts';
+import { callTimeoutMs, stallMs, tickMs } from './limits.ts';
 import type { Quarantine } from './quarantine.ts';
 
 export interface StallDetectorOptions {
   readonly raft: Pick<Raft, 'softState'>;
   readonly feed: Pick<
     ApplyFeed,
-    'stalledMs' | 'overdueMs' | 'leaderCpuMs' | 'stuckAt' | 'appliedIndex'
+    'stalledMs' | 'allowedMs' | 'overdueMs' | 'leaderCpuMs' | 'stuckAt' | 'appliedIndex'
   >;
+  readonly writer: Pick<WriterProgress, 'stalledTicks' | 'cpuMs'>;
   readonly log: Pick<DurableLog, 'read'>;
   readonly calls: PeerCalls;
   readonly quarantine: Quarantine;
@@ -37,6 +41,8 @@ const digestBytesMax = 1024 * 1024;
 
 /** Consecutive ticks that must see the same entry, so that a suspend raises no alarm. */
 const ticksMin = 3;
+/** Beyond `allowedMs`, for the COMMIT and the checkpoint, which the leader's time leaves out. */
+const extraCpuMs = 2000;
 
 /**
  * Returns the digests of as many log entries as one read yields. Those up to `suspectIndex` are
@@ -80,12 +86,10 @@ export class StallDetector {
   }
 
   get isStalled(): boolean {
-    return this.#ticks >= ticksMin && this.#options.feed.overdueMs >= stallMs;
-  }
-
-  /** The last entry of the stalled batch, if there is one. */
-  get stuckThrough(): LogIndex | undefined {
-    return this.isStalled ? this.#options.feed.stuckAt?.through : undefined;
+    const { feed, writer, diskError } = this.#options;
+    if (this.#ticks < ticksMin || feed.stalledMs < stallMs) return false;
+    if (writer.stalledTicks * tickMs >= stallMs || diskError() !== '') return true;
+    return feed.overdueMs >= stallMs && writer.cpuMs >= feed.allowedMs + extraCpuMs;
   }
 
   /** Called once a second. Updates the alarm; a stalled follower also queries the leader. */

@@ -44,6 +44,27 @@ export const processCpuMs = (pid: number, files: FileSystem): number | undefined
   return ((user + system) * 1000) / ticksPerSecond;
 };
 
+/** Signs that a process is working. The numbers count from its start. */
+export interface ProcessActivity {
+  readonly pid: number;
+  readonly cpuMs: number;
+  /** How often its main thread has begun to wait, for example for the disk. */
+  readonly waits: number;
+  /** Its main thread runs, or lacks only a free core. */
+  readonly isRunnable: boolean;
+}
+
+/** Without /proc, the process is taken to be running. */
+export const activityOf = (pid: number, files: FileSystem): ProcessActivity => {
+  const status = readProcFile(`/proc/${pid}/status`, files);
+  return {
+    pid,
+    cpuMs: processCpuMs(pid, files) ?? 0,
+    waits: Number(/^voluntary_ctxt_switches:\s*(\d+)/m.exec(status)?.[1] ?? 0),
+    isRunnable: !/^State:\s*[^R\s]/m.test(status),
+  };
+};
+
 /** Resident memory, or 0 if unavailable. `RssAnon` leaves out mapped files, where it is known. */
 export const residentBytesOf = (
   pid: number,

@@ -29,9 +29,11 @@ export interface AdminMember {
   readonly entriesBehind?: number;
   /** Time since the last contact. Absent if the member is up or was never seen. */
   readonly silentMs?: number;
-  /** Entries that it has yet to apply. This and the next two need the scope `cluster`. */
+  /** Entries that it has yet to apply. Without the scope `cluster`, only the leader knows. */
   readonly lagEntries?: number;
-  /** It reported its alarms. */
+  /** The time that it has spent on the next of them, if at least a second. */
+  readonly applyingSeconds?: number;
+  /** It reported its alarms. This and the next need the scope `cluster`. */
   readonly answered?: boolean;
   readonly alarms?: readonly string[];
 }

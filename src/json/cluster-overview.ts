@@ -23,6 +23,9 @@ export const clusterOverviewBody = closedObject(
         lag_entries: Type.Optional(
           count({ description: 'Entries to apply to reach the most advanced voter, if known.' }),
         ),
+        applying_seconds: Type.Optional(
+          count({ description: 'The time spent on the next of them, if at least a second.' }),
+        ),
       }),
     ),
     alarms: Type.Array(

@@ -165,10 +165,10 @@ export class SegmentedLog {
     if (this.#active.position + bytes > this.#active.segment.bytes) this.#rotate(bytes);
     const active = this.#active;
     const header = encodeFrameHeader(this.#nextFrame, payload, active.crcSeed);
-    // A full disk may leave a partial frame. Recovery drops it, and a retry overwrites it.
-    translateDiskFull(() => active.file.write([header, payload], active.position));
     const { clock } = this.#effects;
     const start = clock.monotonicMs();
+    // A full disk may leave a partial frame. Recovery drops it, and a retry overwrites it.
+    translateDiskFull(() => active.file.write([header, payload], active.position));
     active.file.syncData();
     const micros = Math.round((clock.monotonicMs() - start) * 1000);
 

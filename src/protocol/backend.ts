@@ -35,6 +35,8 @@ export interface ClusterNode {
   readonly leader: boolean;
   /** The last entry in its database. Absent if it is unreachable. */
   readonly appliedIndex?: number;
+  /** For how long it has been applying the next entries. Nodes before 1.4 do not say. */
+  readonly applyingMs?: number | undefined;
   /** Seconds the probe took. */
   readonly seconds: number;
   readonly error: string;

@@ -61,6 +61,11 @@ export class FrameSplitter {
     return this.#cutLength !== undefined || this.#cutFrame !== undefined;
   }
 
+  /** How much has arrived of the content of that frame. */
+  get partialBytes(): number {
+    return this.#cutFrame?.filledBytes ?? 0;
+  }
+
   /** Delivers the frames that `chunk` completes, and returns their number. */
   push(chunk: Buffer): number {
     const bytes = this.#cutLength === undefined ? chunk : Buffer.concat([this.#cutLength, chunk]);

@@ -3,7 +3,7 @@ import { invariant } from '#invariant.ts';
 import { appendAsLeader, updateFollowers } from './append.ts';
 import { isVoter } from './configuration.ts';
 import { clearLoadRequests } from './entry-loads.ts';
-import { announcementBurst, messageNumberMax } from './limits.ts';
+import { announcementBurst, messageNumberMax, stepDownTimeouts } from './limits.ts';
 import { quorumVote } from './quorum.ts';
 import {
   type CandidateState,
@@ -33,6 +33,17 @@ export const campaign = (state: RaftState): void => {
   becomePreCandidate(state);
   requestVotes(state, { preVote: true, transfer: false });
   tallyVotes(state);
+};
+
+/**
+ * Ends this node's leadership without a successor. The node goes on voting, but its next campaign
+ * is delayed until another has led: it has the longest log, and would often win again. The delay
+ * is bounded, and like any timeout it has no bearing on safety.
+ */
+export const stepDown = (state: RaftState): void => {
+  if (state.role.kind !== 'leader') return;
+  becomeFollower(state, state.term, undefined);
+  state.campaignDelayTicks = stepDownTimeouts * state.options.electionTicks;
 };
 
 /** Campaigns in a new term (3.4). `transfer` is set if the leader requested it (3.10). */
@@ -107,7 +118,8 @@ export const countOwnVote = (state: RaftState): void => {
 /** Advances a non-leader's election timer, and campaigns when it expires. */
 export const tickElection = (state: RaftState): void => {
   state.electionElapsedTicks += 1;
-  if (state.electionElapsedTicks >= state.electionTimeoutTicks) campaign(state);
+  if (state.campaignDelayTicks > 0) state.campaignDelayTicks -= 1;
+  else if (state.electionElapsedTicks >= state.electionTimeoutTicks) campaign(state);
 };
 
 /** Advances a leader's timers. */

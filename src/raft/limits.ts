@@ -26,3 +26,9 @@ export const alarmsMax = 16;
 
 /** Caps cached entries by count, because many small ones lengthen GC pauses. */
 export const cachedEntriesMax = 4096;
+
+/**
+ * Election timeouts for which a leader that has stepped down does not campaign. The others get at
+ * least five attempts. The wait must end, because this node may be the only one that can win.
+ */
+export const stepDownTimeouts = 12;

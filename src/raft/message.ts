@@ -69,6 +69,8 @@ export interface HeartbeatReply extends Envelope {
   readonly kind: 'heartbeat-reply';
   readonly readContext: number;
   readonly note?: Uint8Array;
+  /** How much of the leader's next message has arrived, if only a part. Used only by drivers. */
+  readonly partialBytes?: number;
 }
 
 /**

@@ -24,7 +24,7 @@ export interface Progress {
   match: LogIndex;
   /** The next entry to send. Always greater than `match`. */
   next: LogIndex;
-  /** A probe is in flight. Sending resumes after its response or a heartbeat response. */
+  /** A probe is in flight. No more entries are sent until the follower has responded to one. */
   probeSent: boolean;
   /** The last entry of the probe in flight, or `next - 1` if the probe is empty. */
   probeEnd: LogIndex;
@@ -41,7 +41,7 @@ export interface Progress {
   recentlyActive: boolean;
   /** The last commit index sent to the follower. */
   commitSent: LogIndex;
-  /** Send an empty append to detect lost messages, even if the window is full. */
+  /** Send an empty append to detect lost messages, even if flow control allows no entries. */
   emptyAppendDue: boolean;
   /** `match` at the last heartbeat exchange: no advance since then means that appends were lost. */
   matchAtHeartbeat: LogIndex;

@@ -141,6 +141,8 @@ export interface RaftState {
   electionElapsedTicks: number;
   /** The current randomized election timeout (3.4). */
   electionTimeoutTicks: number;
+  /** Ticks for which a timeout starts no campaign, because this node has stepped down. */
+  campaignDelayTicks: number;
   /** The term in which the loss of acknowledged entries was last reported. */
   lostLogTerm: Term | undefined;
   softState: SoftState;
@@ -204,6 +206,7 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
     appliedIndex: start.appliedIndex,
     role: { kind: 'follower', leader: undefined },
     electionElapsedTicks: 0,
+    campaignDelayTicks: 0,
     electionTimeoutTicks: randomElectionTimeout(options),
     softState: { role: 'follower', term: hardState.term, leader: undefined },
     lostLogTerm: undefined,

@@ -1,7 +1,7 @@
 // The consensus core: a synchronous, deterministic state machine with no clock, disk, network or
 // randomness of its own. This file defines its interface and dispatches calls.
 import { describeState } from './describe.ts';
-import { campaign, idleTicksOf, tickElection, tickLeader } from './election.ts';
+import { campaign, idleTicksOf, stepDown, tickElection, tickLeader } from './election.ts';
 import type { Membership, MembershipChange } from './membership.ts';
 import type { Message } from './message.ts';
 import { propose, proposeAll, proposeConfiguration } from './propose.ts';
@@ -77,6 +77,8 @@ export interface Raft {
   /** Starts or joins a read-index round. The result is a ReadState with this context. */
   readIndex(context: number): Refusal | undefined;
   transferLeadership(to: NodeId): Refusal | undefined;
+  /** Makes a leader a follower that lets the others campaign first. Ignored in other roles. */
+  stepDown(): void;
   /** A follower's match index. Undefined unless this node is replicating to it. */
   matchOf(node: NodeId): LogIndex | undefined;
   /** Whether this node leads a follower that still lacks entries that it had acknowledged. */
@@ -156,6 +158,7 @@ export const createRaft = (options: RaftOptions, start: RaftStart): Raft => {
     proposeConfiguration: (changes, context) => proposeConfiguration(state, changes, context),
     readIndex: (context) => readIndex(state, context),
     transferLeadership: (to) => transferLeadership(state, to),
+    stepDown: () => stepDown(state),
     matchOf: (node) =>
       state.role.kind === 'leader' ? state.role.progress.get(node)?.match : undefined,
     hasLostLog: (node) =>

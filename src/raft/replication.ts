@@ -46,6 +46,12 @@ const replicateTo = (
 ): void => {
   // In-flight entries may be lost and later ones are compacted, so restart from `match`.
   if (progress.emptyAppendDue && isCompacted(state, progress)) becomeProbe(progress);
+  if (progress.emptyAppendDue && progress.probeSent) {
+    // Heartbeats overtake appends, so on a slow link the first probe is still on its way. Repeating
+    // its entries with every heartbeat would fill the link with copies.
+    sendProbe(state, role, node, progress, []);
+    return;
+  }
   while (!isPaused(progress, state.options)) {
     if (isCompacted(state, progress)) {
       requestSnapshot(state, node, progress);
@@ -53,8 +59,7 @@ const replicateTo = (
     }
     const entries = entriesFor(state, role, progress.next);
     if (progress.state === 'probe') {
-      sendAppend(state, role, node, progress, entries);
-      recordProbeSent(progress, indexAfter(progress.next, entries.length - 1));
+      sendProbe(state, role, node, progress, entries);
       return;
     }
     if (entries.length === 0) break;
@@ -80,6 +85,17 @@ const entriesFor = (state: RaftState, role: LeaderState, next: LogIndex): readon
     getOrRequestEntries(role.loads, next, appendBytesMax) ??
     []
   );
+};
+
+const sendProbe = (
+  state: RaftState,
+  role: LeaderState,
+  node: NodeId,
+  progress: Progress,
+  entries: readonly Entry[],
+): void => {
+  sendAppend(state, role, node, progress, entries);
+  recordProbeSent(progress, indexAfter(progress.next, entries.length - 1));
 };
 
 const sendAppend = (

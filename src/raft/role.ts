@@ -26,7 +26,10 @@ export const becomeFollower = (state: RaftState, term: Term, leader: NodeId | un
   invariant(leader !== state.self, 'a node does not follow itself');
   leaveRole(state);
   if (term !== state.term) enterTerm(state, term);
-  if (leader !== undefined) state.termFloor = undefined;
+  if (leader !== undefined) {
+    state.termFloor = undefined;
+    state.campaignDelayTicks = 0;
+  }
   state.role = { kind: 'follower', leader };
 };
 

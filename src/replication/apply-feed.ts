@@ -196,10 +196,19 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
     return sumMs;
   }
 
-  /** `stalledMs` less the time that the entries now being applied are expected to take. */
+  /** Whether the writer has been sent entries, and has not replied. */
+  get isApplying(): boolean {
+    return this.#frames.length > 0 && this.#writer !== undefined;
+  }
+
+  /** The CPU time that the entries now being applied may take before they count as late. */
+  get allowedMs(): number {
+    return slownessFactor * (this.leaderCpuMs ?? this.#installMs);
+  }
+
+  /** `stalledMs` less `allowedMs`. */
   get overdueMs(): number {
-    const expectedMs = this.leaderCpuMs ?? this.#installMs;
-    return Math.max(0, this.stalledMs - slownessFactor * expectedMs);
+    return Math.max(0, this.stalledMs - this.allowedMs);
   }
 
   /** The time allowed for a load or for maintenance, which grows with the size of the file. */

@@ -44,7 +44,7 @@ const recentBytesMax = 512 * 1024;
 export interface LogEvents {
   /** The appends up to this sequence number are on disk. */
   durable: [sequence: number];
-  /** One sync of the log took this long. */
+  /** One write to the log, with its sync, took this long. */
   synced: [microseconds: number];
   /** The log ran out of disk space (true), or has space again (false). */
   diskFull: [full: boolean];

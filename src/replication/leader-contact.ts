@@ -1,7 +1,6 @@
 // Estimates the staleness of this node's data from its own monotonic clock: the time since the last
 // leader contact, and since the leader last reported a commit index that is now applied here.
 // `freshness` and `weak` reads depend on it; consensus does not.
-import { leadershipTransferMs } from '#limits.ts';
 import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { ApplyFeed } from './apply-feed.ts';
@@ -23,7 +22,10 @@ export interface Ages {
   readonly leaderContactMs: number;
   /** Everything that was committed this long ago has been applied here. */
   readonly dataAgeMs: number;
-  /** The index that a new leader must apply before it serves weak reads; otherwise 0. */
+  /**
+   * On a leader, the last entry of earlier terms; otherwise 0. The log up to there has every write
+   * that earlier leaders have acknowledged (dissertation 3.6.3), so weak reads wait for it.
+   */
   readonly inheritedIndex: number;
 }
 
@@ -53,8 +55,8 @@ export class LeaderContact {
   #catchUpTerm = 0;
   /** The term of the last entry that the database holds. */
   #appliedTerm = 0;
-  /** When this node last became the leader, and where its log ended then. */
-  #leadership: CommitMark & { readonly term: number } = { term: 0, index: 0, atMs: never };
+  /** The last term in which this node has led, and the entry before its first one. */
+  #leadership = { term: 0, inheritedIndex: 0 };
 
   constructor(options: LeaderContactOptions) {
     this.#options = options;
@@ -96,7 +98,7 @@ export class LeaderContact {
     const { role, term } = raft.softState;
     const nowMs = role === 'leader' ? this.#recordContact(raft.commitIndex) : this.#now();
     if (role === 'leader' && term !== this.#leadership.term) {
-      this.#leadership = { term, index: raft.lastIndex, atMs: nowMs };
+      this.#leadership = { term, inheritedIndex: raft.lastIndex - 1 };
     }
     if (appliedIndex >= this.#awaited.index) {
       this.#reachedMs = this.#awaited.atMs;
@@ -106,12 +108,11 @@ export class LeaderContact {
       this.#reachedMs = this.#newest.atMs;
       this.#awaited = this.#newest;
     }
-    const isNewLeader = role === 'leader' && nowMs - this.#leadership.atMs < leadershipTransferMs;
     return {
       atMs: nowMs,
       leaderContactMs: Math.min(nowMs - this.#contactMs, Number.MAX_SAFE_INTEGER),
       dataAgeMs: Math.min(nowMs - this.#reachedMs, Number.MAX_SAFE_INTEGER),
-      inheritedIndex: isNewLeader ? this.#leadership.index : 0,
+      inheritedIndex: role === 'leader' ? this.#leadership.inheritedIndex : 0,
     };
   }
 

@@ -124,9 +124,14 @@ export class RaftDriver extends EventEmitter<DriverEvents> {
 
   #send(messages: readonly Message[]): void {
     if (messages.length === 0) return;
-    const annotated = this.#annotators.reduce((all, annotate) => all.map(annotate), messages);
-    this.#transport.send(annotated);
+    this.#transport.send(messages.map(this.#annotate));
   }
+
+  readonly #annotate = (message: Message): Message => {
+    let annotated = message;
+    for (const annotate of this.#annotators) annotated = annotate(annotated);
+    return annotated;
+  };
 
   #handleReady(ready: Ready): void {
     this.#send(ready.messagesNow);

@@ -207,6 +207,7 @@ export class Sequencer {
   #committingIndex: number | undefined;
   #commitIndex = logIndex(0);
   #nextTicket = 1;
+  #startedCount = 0;
   #lastExpiryMs = 0;
   /** The user whose request killed the last writer is also charged for the restart. */
   #recovery: { readonly user: string; readonly sinceMs: number } | undefined;
@@ -239,6 +240,17 @@ export class Sequencer {
     const state = this.#state;
     if (state.kind === 'holding') return state.step?.request;
     return state.kind === 'executing' ? state.running?.request : undefined;
+  }
+
+  /** Whether the writer has been sent a batch or a step, and has not replied. */
+  get isExecuting(): boolean {
+    const state = this.#state;
+    return state.kind === 'executing' || (state.kind === 'holding' && state.step !== undefined);
+  }
+
+  /** The number of batches and steps that the writer has been sent. */
+  get startedCount(): number {
+    return this.#startedCount;
   }
 
   /** After `pause`: the open transaction has ended, or has had `blockMsMax` of wall time. */
@@ -492,6 +504,7 @@ export class Sequencer {
   ): void {
     const firstTicket = this.#nextTicket;
     this.#nextTicket += writes.length;
+    this.#startedCount += 1;
     const state: Executing = {
       kind: 'executing',
       term,
@@ -714,6 +727,7 @@ export class Sequencer {
 
   #beginStep(state: Holding, step: PendingWrite): StepDone {
     state.step = step;
+    this.#startedCount += 1;
     return (reply, lost) => {
       if (this.#state !== state) return;
       state.step = undefined;

@@ -307,9 +307,6 @@ export class WritePath implements SequencedWriter {
     this.kills.set(code, (this.kills.get(code) ?? 0) + 1);
     log.warn({ user, requestId, code, reason: message }, 'a running write was stopped');
     supervisor.current?.abandon();
-    // This code means that only wall time ran out, so the disk may hang. A writer that is blocked
-    // in disk I/O may not exit when it is killed, and then no other event would reveal that.
-    if (code === 'not_ready') this.#probeDatabase();
   }
 
   usage(): WriterUsage {
@@ -343,8 +340,8 @@ export class WritePath implements SequencedWriter {
   }
 
   /**
-   * A leader that cannot write its database proposes nothing, so it would never fall behind its
-   * log. This appends an empty entry: if that is not applied, the stall check transfers leadership.
+   * A leader whose database reports errors fails each write at once, so none would be seen to
+   * wait. This appends an empty entry, which waits until the database works; see progress/.
    */
   #probeDatabase(): void {
     // The sequencer may be the caller, and may have just checked that the log ends where its batch

@@ -59,9 +59,10 @@ const measureLag = async (node: RaftNode): Promise<ClusterOverview['members']> =
     node.raft.commitIndex,
     ...probed.map(({ voter, appliedIndex = 0 }) => (voter ? appliedIndex : 0)),
   );
-  return probed.map(({ name, appliedIndex }) => ({
+  return probed.map(({ name, appliedIndex, applyingMs = 0 }) => ({
     id: name,
     ...(appliedIndex !== undefined && { lag_entries: Math.max(0, newestIndex - appliedIndex) }),
+    ...(applyingMs >= 1000 && { applying_seconds: Math.floor(applyingMs / 1000) }),
   }));
 };
 

@@ -3,11 +3,11 @@
 
 import { EventEmitter } from 'node:events';
 import { type Members, votingNames } from '#cluster/membership/members.ts';
+import type { LinkWatch } from '#cluster/peers/link-watch.ts';
 import type { RemovalNotices } from '#cluster/peers/removal-notice.ts';
 import type { ConsistencyChecker } from '#consistency/consistency-checker.ts';
 import type { NodeName } from '#identity/names.ts';
 import { machineMs } from '#io/clock.ts';
-import { visibleWaitMs } from '#limits.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
@@ -29,6 +29,7 @@ export interface NodeStateOptions {
   readonly contact: LeaderContact;
   readonly checker: ConsistencyChecker;
   readonly disk: DiskMonitor;
+  readonly links: Pick<LinkWatch, 'isCutOff'>;
   readonly removal: RemovalNotices;
   readonly restore: Pick<Rebuild, 'isLoading' | 'isPending'> | undefined;
 }
@@ -78,14 +79,12 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
    * or a single node about to become one, serves no reads until it has applied them again.
    */
   get isCatchingUp(): boolean {
-    const { self, raft, feed, supervisor, disk } = this.#options;
+    const { self, raft, feed, checker } = this.#options;
     this.#startIndex = Math.min(this.#startIndex, raft.lastIndex);
     if (feed.appliedIndex >= this.#startIndex) return false;
     if (raft.softState.role !== 'leader' && raft.membership.voters.join() !== self) return false;
     // An entry that never finishes must not block reads forever.
-    const isWriterHealthy =
-      supervisor.current !== undefined && supervisor.diskError === '' && !disk.isStalled;
-    return !(feed.overdueMs > visibleWaitMs / 2 && isWriterHealthy);
+    return !checker.isStalledForGood;
   }
 
   /** Whether this is a voter, and no restore or start keeps its leader from archiving. */
@@ -124,12 +123,14 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
   }
 
   view(): ViewPush {
-    const { self, raft, feed, supervisor, members, contact, checker, disk, removal } =
+    const { self, raft, feed, supervisor, members, contact, checker, disk, links, removal } =
       this.#options;
     const { role, term, leader } = raft.softState;
     const record = leader === undefined ? undefined : members.record(leader);
+    const ages = contact.ages(feed.appliedIndex);
     return {
-      ...contact.ages(feed.appliedIndex),
+      ...ages,
+      inheritedIndex: checker.isStalledForGood ? 0 : ages.inheritedIndex,
       role: role === 'pre-candidate' ? 'candidate' : role,
       voter: votingNames(raft.membership).has(self),
       term,
@@ -147,6 +148,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
         this.phase === 'running' &&
         checker.canServe &&
         disk.canAppend &&
+        !links.isCutOff &&
         !removal.removed &&
         !contact.isCatchingUp,
       quarantined: checker.refusesReads,

@@ -31,6 +31,7 @@ import { type LogEvents, openConsensus } from '#replication/consensus.ts';
 import { LeaderContact } from '#replication/leader-contact.ts';
 import { LeaderTasks } from '#replication/leader-tasks.ts';
 import { LogCompactor } from '#replication/log-compactor.ts';
+import { progressTickMs } from '#replication/progress/limits.ts';
 import { RaftClock } from '#replication/raft-clock.ts';
 import { RaftDriver } from '#replication/raft-driver.ts';
 import { RaftMetrics } from '#replication/raft-metrics.ts';
@@ -54,6 +55,7 @@ import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { Maintenance } from './maintenance.ts';
 import { NodeState } from './node-state.ts';
 import { type OutsideFiles, reportStalledFiles } from './outside-files.ts';
+import { ProgressWatch } from './progress-watch.ts';
 
 export interface RaftNodeOptions {
   readonly config: NodeConfig;
@@ -129,6 +131,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     material,
     engine,
     appliedIndex: (): number => feed.appliedIndex,
+    applyingMs: (): number => feed.stalledMs,
     raft,
     members,
     alarms,
@@ -182,9 +185,11 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     raft,
     driver,
     sequencer,
+    feed,
     transport,
     calls,
     electionMs,
+    catchUpMs: config.raft.catchUpMs,
     blockMs: config.db.transactionBlockMs,
     clock,
     log,
@@ -274,9 +279,24 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     calls,
     feed,
     disk,
+    diskMs: (): number => Math.max(progress.disk.latencyMs, disk.pendingMs),
     leadership,
     alarms,
     clock,
+  });
+  const progress = new ProgressWatch({
+    self: nodeId(self),
+    raft,
+    driver,
+    logEvents,
+    transport,
+    writes,
+    supervisor,
+    leadership,
+    peerHealth,
+    isStorageStalled: (): boolean => disk.isStalled || checker.isStalled,
+    electionMs,
+    alarms,
   });
   const checker = new ConsistencyChecker({
     self,
@@ -286,6 +306,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     raftLog,
     driver,
     feed,
+    writer: progress.writer,
     members,
     calls,
     leadership,
@@ -341,6 +362,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     configurations,
     transport,
     calls,
+    isReadReplica: (name) => members.record(name)?.readReplica === true,
     checker,
     alarms,
     log,
@@ -393,6 +415,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     contact,
     checker,
     disk,
+    links: progress.links,
     removal,
     restore: restore ?? rebuild,
   });
@@ -447,6 +470,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     apiHealth.tick();
     peerHealth.poll();
   });
+  every(progressTickMs, () => progress.tick());
   every(checkerTickMs, () => checker.tick());
   if (backups !== undefined) every(storeFilePollMs, () => storeFile.poll());
   every(peersIntervalMs, () => peers.update());

@@ -276,6 +276,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
       const { stopNoticeMs, drainMs } = config.node;
       // The clients of a single node have nowhere else to go.
       const drains = mode === 'drain' && members.committed.members.length > 1;
+      await node.leadership.prepareToStop();
       state.phase = 'draining';
       state.publish();
       certificates.stop();

@@ -1,5 +1,9 @@
 // Sends snapshots to followers whose next entry has been compacted away. Concurrent transfers share
 // one snapshot. A failure is reported to Raft after a pause, because Raft retries at once.
+//
+// A transfer may take any time, so two rules keep a slow one from blocking others. A read replica
+// gives way to a voter, which the cluster may need for its quorum. And a snapshot is abandoned once
+// the log has discarded the entries after it, because its recipient would only need the next one.
 
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { rightsOf } from '#confinement/rights.ts';
@@ -7,6 +11,7 @@ import { type SnapshotOffer, snapshotVersions } from '#db/snapshot/snapshot-file
 import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import { messageOf } from '#errors.ts';
 import { type NodeName, nodeNameFrom } from '#identity/names.ts';
+import { watchProgress } from '#io/progress.ts';
 import { backoffMs } from '#io/timers.ts';
 import { type Job, startJob } from '#ipc/job.ts';
 import type { Raft } from '#raft/raft.ts';
@@ -22,14 +27,14 @@ import { createChecks } from './snapshot-checks.ts';
 /** Concurrent outgoing transfers. Each costs the leader CPU and bandwidth. */
 const outgoingSnapshotsMax = 2;
 
-/** Long enough to create a snapshot of a very large database on a slow disk. */
-const createTimeoutMs = 30 * 60_000;
+/** Creating a snapshot may take any time while its process works. One sync can take minutes. */
+const createLimits = { stalledMs: 5 * 60_000, cpuMs: Number.POSITIVE_INFINITY };
 
 /** Exponential backoff after a failed transfer, because each attempt copies the database. */
 const retry = { firstMs: 1000, maxMs: 60_000 };
 
 const failuresBeforeAlarm = 3;
-/** The alarm clears this long after the last failure, as the follower may be gone. */
+/** Unless a transfer runs, the alarm clears after this long, as the follower may be gone. */
 const alarmDurationMs = 10 * 60_000;
 
 /** A created snapshot is readable for as long as its process lives. */
@@ -44,6 +49,7 @@ export interface SnapshotSenderOptions {
   readonly configurations: Pick<ConfigurationStore, 'isSwitched' | 'at'>;
   readonly transport: Pick<Transport, 'sendSnapshot'>;
   readonly calls: PeerCalls;
+  readonly isReadReplica: (name: NodeName) => boolean;
   /** See consistency/consistency-checker.ts. Data that has diverged must not spread. */
   readonly checker: {
     readonly canServe: boolean;
@@ -57,10 +63,15 @@ export interface SnapshotSenderOptions {
 
 interface Transfer {
   readonly source: SnapshotSource;
-  abort: () => void;
+  /** Undefined while the snapshot is being created. */
+  sending?: { readonly index: number; readonly cancel: () => void };
 }
 
 const quarantinedReason = 'the data of this node is quarantined';
+const displacedReason = 'it is a read replica, and a voter needs a snapshot first';
+const outdatedReason = 'the members or users have changed since it was created';
+const overtakenReason =
+  'the log was compacted past its snapshot before that had arrived; it needs a faster link, or a larger raft.trailingBytes';
 
 /** Queues, runs and retries outgoing transfers. */
 export class SnapshotSender {
@@ -82,10 +93,17 @@ export class SnapshotSender {
     driver.on('snapshotRequest', ({ to, message }) =>
       this.request(nodeNameFrom(to), message.index),
     );
+    driver.on('commit', () => {
+      if (this.#running.size > 0) this.#abortOvertaken();
+    });
     // The follower's log is complete, but it cannot use its database.
     calls.serve(peerCalls.requestSnapshot, (index, from) => {
       const hasEntry = checker.canServe && checker.outcomes.index >= index;
-      if (hasEntry && raft.softState.role === 'leader') this.request(from, raft.commitIndex);
+      if (!hasEntry || raft.softState.role !== 'leader') return;
+      // The snapshot that is being sent may be too old for the repair.
+      if (!this.#running.has(from)) this.#displace(this.#runningReplicas, from);
+      this.request(from, raft.commitIndex);
+      this.#startWaiting();
     });
   }
 
@@ -109,6 +127,9 @@ export class SnapshotSender {
     }
     this.#options.log.info({ to }, 'a follower needs a snapshot');
     this.#waiting.set(to, appliedIndex);
+    // The newest transfer has the least to lose.
+    if (this.#running.size >= outgoingSnapshotsMax)
+      this.#displace(this.#runningReplicas.slice(-1), to);
     this.#startWaiting();
   }
 
@@ -117,18 +138,47 @@ export class SnapshotSender {
     this.#stopped = true;
     this.#waiting.clear();
     for (const { timer } of this.#retries.values()) clearTimeout(timer);
-    for (const { abort } of [...this.#running.values()]) abort();
+    for (const { sending } of [...this.#running.values()]) sending?.cancel();
     this.#source?.release();
   }
 
+  /** In the order in which their transfers began. */
+  get #runningReplicas(): readonly NodeName[] {
+    return [...this.#running.keys()].filter(this.#options.isReadReplica);
+  }
+
+  /** Ends the transfers to `replicas`, unless the `waiting` member is a read replica too. */
+  #displace(replicas: readonly NodeName[], waiting: NodeName): void {
+    if (this.#options.isReadReplica(waiting)) return;
+    for (const replica of replicas) this.#abort(replica, displacedReason);
+  }
+
+  #abort(to: NodeName, reason: string): void {
+    const transfer = this.#running.get(to);
+    if (transfer === undefined) return;
+    this.#endTransfer(to, transfer, { kind: 'failed', reason });
+    transfer.sending?.cancel();
+  }
+
+  #abortOvertaken(): void {
+    for (const [to, { sending }] of this.#running) {
+      if (sending && this.#isOvertaken(sending.index)) this.#abort(to, overtakenReason);
+    }
+    this.#startWaiting();
+  }
+
+  #isOvertaken(index: number): boolean {
+    const { raft } = this.#options;
+    return index <= raft.commitIndex && raft.termAt(logIndex(index)) === undefined;
+  }
+
   #startWaiting(): void {
-    for (const [to, appliedIndex] of this.#waiting) {
+    const rankOf = (name: NodeName): number => (this.#options.isReadReplica(name) ? 1 : 0);
+    const votersFirst = [...this.#waiting].sort(([left], [right]) => rankOf(left) - rankOf(right));
+    for (const [to, appliedIndex] of votersFirst) {
       if (this.#running.size >= outgoingSnapshotsMax) return;
       this.#waiting.delete(to);
-      const transfer = {
-        source: this.#sourceFor(appliedIndex, this.#retries.has(to)),
-        abort: () => undefined,
-      };
+      const transfer = { source: this.#sourceFor(appliedIndex, this.#retries.has(to)) };
       this.#running.set(to, transfer);
       void this.#send(to, transfer);
     }
@@ -150,8 +200,14 @@ export class SnapshotSender {
 
   async #send(to: NodeName, transfer: Transfer): Promise<void> {
     const created = await transfer.source.creation;
-    const fail = (reason: string): void =>
-      this.#onTransferEnd(to, transfer, { kind: 'failed', reason });
+    if (this.#running.get(to) !== transfer) return;
+    const onEnd = (end: SnapshotSendResult): void => {
+      // An aborted transfer has been ended already, with a better reason.
+      if (this.#running.get(to) !== transfer) return;
+      this.#endTransfer(to, transfer, end);
+      this.#startWaiting();
+    };
+    const fail = (reason: string): void => onEnd({ kind: 'failed', reason });
     // The receiver treats the sender as the leader of this term.
     const { role, term: senderTerm } = this.#options.raft.softState;
     const format = created.kind === 'created' ? this.#formatAt(created.offer.index) : undefined;
@@ -161,17 +217,22 @@ export class SnapshotSender {
     else if (this.#stopped) fail('this node is stopping');
     else if (role !== 'leader') fail('this node is no longer the leader');
     else if (this.#options.checker.hasDiverged) fail(quarantinedReason);
+    else if (this.#isOvertaken(created.offer.index)) fail(overtakenReason);
     else if (!this.#isCommitted(created.offer)) fail('its last entry is not in the committed log');
-    else if (format === undefined) fail('the members or users have changed since it was created');
-    else {
-      transfer.abort = this.#options.transport.sendSnapshot(to, {
+    else if (format === undefined) {
+      // No newer snapshot is created for as long as a transfer reads this one.
+      this.#displace(this.#runningReplicas, to);
+      fail(outdatedReason);
+    } else {
+      const cancel = this.#options.transport.sendSnapshot(to, {
         announcement: { ...created.offer, ...format, senderTerm },
         read: (position, bytes) =>
           this.#options.checker.hasDiverged
             ? Promise.reject(new Error(quarantinedReason))
             : transfer.source.read(position, bytes),
-        onEnd: (end) => this.#onTransferEnd(to, transfer, end),
+        onEnd,
       });
+      transfer.sending = { index: created.offer.index, cancel };
     }
   }
 
@@ -191,7 +252,7 @@ export class SnapshotSender {
     return configuration && { formatVersion: snapshotVersions.inOffer, configuration };
   }
 
-  #onTransferEnd(to: NodeName, { source }: Transfer, end: SnapshotSendResult): void {
+  #endTransfer(to: NodeName, { source }: Transfer, end: SnapshotSendResult): void {
     this.#running.delete(to);
     if ([...this.#running.values()].every((other) => other.source !== source)) {
       source.release();
@@ -206,7 +267,6 @@ export class SnapshotSender {
     } else {
       this.#retryLater(to, end.reason);
     }
-    this.#startWaiting();
   }
 
   #report(to: NodeName, sent: boolean): void {
@@ -224,15 +284,19 @@ export class SnapshotSender {
       if (this.#options.raft.softState.role !== 'leader') this.#clearAlarm();
     }, pauseMs);
     this.#retries.set(to, { failures, timer });
-    if (failures < failuresBeforeAlarm) return;
+    // Each attempt may take hours to be overtaken, and the next will be no faster.
+    if (failures < failuresBeforeAlarm && reason !== overtakenReason) return;
     const advice = 'see "A follower gets no snapshot" in docs/guides/recovery.md';
     this.#options.alarms.raise('snapshot_failed', `${to} cannot catch up: ${reason}; ${advice}`);
-    clearTimeout(this.#alarm?.timer);
-    this.#alarm = { to, timer: setTimeout(() => this.#clearAlarm(), alarmDurationMs).unref() };
+    clearInterval(this.#alarm?.timer);
+    const clearIfGone = (): void => {
+      if (!this.#running.has(to)) this.#clearAlarm();
+    };
+    this.#alarm = { to, timer: setInterval(clearIfGone, alarmDurationMs).unref() };
   }
 
   #clearAlarm(): void {
-    clearTimeout(this.#alarm?.timer);
+    clearInterval(this.#alarm?.timer);
     this.#alarm = undefined;
     this.#options.alarms.clear('snapshot_failed');
   }
@@ -280,8 +344,8 @@ export class SnapshotSource {
     this.#process?.release();
   }
 
-  async #create({ calls }: Job<CreateService>, request: SnapshotJob): Promise<CreateResult> {
-    const timer = setTimeout(() => this.release(), createTimeoutMs);
+  async #create({ calls, pid }: Job<CreateService>, request: SnapshotJob): Promise<CreateResult> {
+    const stopWatching = watchProgress(pid, createLimits, () => this.release());
     try {
       const { offer, readMs } = await calls.create(request);
       this.#log.info({ ...offer, readMs: Math.round(readMs) }, 'snapshot created');
@@ -289,7 +353,7 @@ export class SnapshotSource {
     } catch (error) {
       return { kind: 'failed', reason: messageOf(error) };
     } finally {
-      clearTimeout(timer);
+      stopWatching();
     }
   }
 }

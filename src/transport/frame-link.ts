@@ -102,6 +102,11 @@ export class FrameLink {
     return this.#partialSinceMs;
   }
 
+  /** How much of the incomplete frame has arrived, or 0 if there is none. */
+  get partialBytes(): number {
+    return this.#splitter.partialBytes;
+  }
+
   /** Raises the frame size limit once the peer is admitted. */
   raiseFrameLimit(frameBytesMax: number): void {
     this.#frameBytesMax = frameBytesMax;

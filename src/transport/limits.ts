@@ -21,8 +21,12 @@ export const timeoutCheckIntervalMs = 250;
 export const keepaliveIntervalMs = 1000;
 /** A connection is closed after five missed keepalives. TCP takes minutes to detect a partition. */
 export const peerIdleTimeoutMs = 5000;
-/** A frame must be complete within this time: the largest one at 2 Mbit/s. */
+/**
+ * A frame must be complete within this time, plus that of its bytes so far at the minimum rate.
+ * The rate is below that of any real link, on which a large entry could otherwise never arrive.
+ */
 export const frameTimeoutMs = 60_000;
+export const frameBytesPerMsMin = 1;
 
 /** Two frames of maximum size. Further messages are dropped, and Raft retransmits them. */
 export const bulkUnsentBytesMax = 32 * mib;
@@ -59,13 +63,16 @@ export const snapshotWindowBytes = 1 * mib;
 /** The time allowed between the hello and the snapshot offer. */
 export const snapshotOfferTimeoutMs = 5000;
 /**
- * A transfer may take one minute plus the database size at the minimum rate. After a slower one,
- * the follower would be behind the compacted log again.
+ * A transfer ends after this long without progress, and may otherwise take any time. TCP doubles
+ * its pause between retransmissions, so after a break of a minute it can take another to resume.
  */
-export const snapshotExtraMs = 60_000;
-export const snapshotBytesPerSecondMin = 1 * mib;
-/** Extra time for verification, in which SQLite evaluates arbitrarily slow generated columns. */
+export const snapshotIdleMs = 130_000;
+/**
+ * Verification shows no progress. It may take this long, because SQLite evaluates arbitrarily slow
+ * generated columns, plus the time for the size of the database at the rate below.
+ */
 export const snapshotCheckMs = 30 * 60_000;
+export const snapshotCheckBytesPerSecond = 1 * mib;
 
 /** How long `close` waits for the peer to read pending data. */
 export const closeGraceMs = 1000;

@@ -159,4 +159,5 @@ const heartbeatReplyFrom = (message: proto.HeartbeatReply): PeerMessage => ({
   ...envelopeOf(message),
   readContext: message.readContext,
   ...(message.note.length > 0 && { note: message.note }),
+  ...(message.partialBytes > 0 && { partialBytes: message.partialBytes }),
 });

@@ -35,6 +35,7 @@ import {
   bulkUnsentBytesMax,
   closeGraceMs,
   expiryGraceMs,
+  frameBytesPerMsMin,
   frameTimeoutMs,
   heartbeatFrameBytesMax,
   heartbeatUnsentBytesMax,
@@ -44,6 +45,7 @@ import {
   peerIdleTimeoutMs,
   retiredMsMin,
   snapshotFrameBytesMax,
+  snapshotIdleMs,
 } from './limits.ts';
 import { decodeMessage, encodeMessage } from './message-codec.ts';
 import type { CallResponse, PeerIdentity, PeerKey, TransportOptions } from './transport.ts';
@@ -169,6 +171,11 @@ export class PeerConnection {
     return this.#link.receivedMs;
   }
 
+  /** How much of an incomplete frame has arrived, or 0 if there is none. */
+  get partialBytes(): number {
+    return this.#link.partialBytes;
+  }
+
   /** Queues a message, or drops it if the send buffer is full. */
   send(message: PeerMessage): void {
     const unsentBytesMax = this.kind === 'bulk' ? bulkUnsentBytesMax : heartbeatUnsentBytesMax;
@@ -252,11 +259,15 @@ export class PeerConnection {
         this.#closeForViolation('timed out waiting for the hello');
       return;
     }
-    if (link.silentMs(nowMs) >= peerIdleTimeoutMs) {
-      this.close(`no data received for ${peerIdleTimeoutMs} ms`);
+    // Other connections are cheap to replace, but a snapshot would start from its beginning.
+    const isSnapshot = this.#snapshot !== undefined;
+    const silentMsMax = isSnapshot ? snapshotIdleMs : peerIdleTimeoutMs;
+    if (link.silentMs(nowMs) >= silentMsMax) {
+      this.close(`no data received for ${silentMsMax} ms`);
       return;
     }
-    if (link.partialSinceMs !== undefined && nowMs - link.partialSinceMs >= frameTimeoutMs) {
+    const frameMs = nowMs - (link.partialSinceMs ?? nowMs);
+    if (!isSnapshot && frameMs >= frameTimeoutMs + link.partialBytes / frameBytesPerMsMin) {
       this.#closeForViolation('timed out reading a frame');
       return;
     }

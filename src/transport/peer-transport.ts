@@ -15,6 +15,7 @@ import {
   addressBytesMax,
   callDeadlineIntervalMs,
   engineBytesMax,
+  peerIdleTimeoutMs,
   reportedReasonsMax,
   retiredConnectionsMax,
   timeoutCheckIntervalMs,
@@ -180,7 +181,7 @@ export class PeerTransport implements Transport {
 
   sendSnapshot(to: NodeName, snapshot: OutgoingSnapshot): () => void {
     const address = this.#dialed.get(to)?.address;
-    const transfer = new OutgoingTransfer(snapshot, this.#options.monotonicMs());
+    const transfer = new OutgoingTransfer(snapshot, this.#options.monotonicMs);
     if (address === undefined || this.#closed) {
       setImmediate(() => transfer.fail('there is no address to dial'));
       return () => undefined;
@@ -207,6 +208,10 @@ export class PeerTransport implements Transport {
 
   isUp(name: string): boolean {
     return this.#links.get(name)?.up ?? false;
+  }
+
+  partialBytes(name: string): number {
+    return this.#links.get(name)?.partialBytes ?? 0;
   }
 
   certificatesOf(name: string): readonly CertificateId[] {
@@ -318,12 +323,28 @@ export class PeerTransport implements Transport {
   }
 
   #receiveSnapshot(connection: PeerConnection, name: NodeName): void {
+    this.#closeIfSilent(this.#incomingSnapshots.get(name));
     if (this.#incomingSnapshots.has(name)) {
       connection.decline('another snapshot of this node is in progress');
       return;
     }
     this.#incomingSnapshots.set(name, connection);
-    new IncomingTransfer(connection, this.#options);
+    const { policy, monotonicMs } = this.#options;
+    const onSnapshot: TransportOptions['onSnapshot'] = (from, offer, incoming) => {
+      for (const other of this.#incomingSnapshots.values()) this.#closeIfSilent(other);
+      this.#options.onSnapshot(from, offer, incoming);
+    };
+    new IncomingTransfer(connection, { onSnapshot, policy, monotonicMs });
+  }
+
+  /**
+   * A transfer waits minutes for its link to return, but not if another could begin. Its sender may
+   * have lost power, and a node receives only one snapshot at a time.
+   */
+  #closeIfSilent(transfer: PeerConnection | undefined): void {
+    if (transfer === undefined) return;
+    const silentMs = this.#options.monotonicMs() - transfer.receivedMs;
+    if (silentMs >= peerIdleTimeoutMs) transfer.close('replaced by a newer snapshot');
   }
 
   #onClosed(connection: PeerConnection, reason: string): void {
@@ -388,6 +409,11 @@ class PeerLinks {
       this.#lastReceivedMs,
       ...[...this.#ready.values()].map((connection) => connection.receivedMs),
     );
+  }
+
+  /** Of the bulk connection that the peer's `pick` chooses. */
+  get partialBytes(): number {
+    return (this.#ready.get('accepted bulk') ?? this.#ready.get('dialed bulk'))?.partialBytes ?? 0;
   }
 
   /** Whether the peer has connected with another certificate since `dialed` was opened. */

@@ -4,10 +4,10 @@ import { SnapshotOfferSchema, SnapshotProgressSchema } from '#protocol/generated
 import { bufferOf, decodeProto, encodeProto } from '#protocol/protobuf.ts';
 import { frameKind } from './frame-kind.ts';
 import {
-  snapshotBytesPerSecondMin,
+  snapshotCheckBytesPerSecond,
   snapshotCheckMs,
   snapshotChunkBytes,
-  snapshotExtraMs,
+  snapshotIdleMs,
   snapshotOfferTimeoutMs,
   snapshotWindowBytes,
 } from './limits.ts';
@@ -22,19 +22,21 @@ import type {
 } from './transport.ts';
 import { type Decoded, decodeError, tryDecode } from './wire-fields.ts';
 
-/** The time allowed since the offer, extended for verification once all bytes have arrived. */
+/** The time allowed since the last progress: for more bytes, or for verification after the last. */
 export const snapshotDeadlineMs = (
   { bytes, rawBytes }: Pick<SnapshotAnnouncement, 'bytes' | 'rawBytes'>,
   receivedBytes: number,
 ): number =>
-  snapshotExtraMs +
-  (rawBytes / snapshotBytesPerSecondMin) * 1000 +
-  (receivedBytes >= bytes ? snapshotCheckMs : 0);
+  receivedBytes < bytes
+    ? snapshotIdleMs
+    : snapshotCheckMs + (rawBytes / snapshotCheckBytesPerSecond) * 1000;
 
 /** The sending side. It reads one chunk at a time. */
 export class OutgoingTransfer implements SnapshotFrameHandler {
   readonly #snapshot: OutgoingSnapshot;
-  readonly #startMs: number;
+  readonly #monotonicMs: () => number;
+  /** When the receiver last reported progress. */
+  #progressMs: number;
   #connection: PeerConnection | undefined;
   #accepted = false;
   #sentBytes = 0;
@@ -42,9 +44,10 @@ export class OutgoingTransfer implements SnapshotFrameHandler {
   #pumping = false;
   #isFinished = false;
 
-  constructor(snapshot: OutgoingSnapshot, nowMs: number) {
+  constructor(snapshot: OutgoingSnapshot, monotonicMs: () => number) {
     this.#snapshot = snapshot;
-    this.#startMs = nowMs;
+    this.#monotonicMs = monotonicMs;
+    this.#progressMs = monotonicMs();
   }
 
   /** Sends the offer on a ready connection. */
@@ -68,6 +71,7 @@ export class OutgoingTransfer implements SnapshotFrameHandler {
     if (received > this.#sentBytes || received < this.#acknowledgedBytes)
       return 'progress out of order';
     this.#accepted = true;
+    this.#progressMs = this.#monotonicMs();
     this.#acknowledgedBytes = received;
     void this.#pump();
     return undefined;
@@ -75,7 +79,7 @@ export class OutgoingTransfer implements SnapshotFrameHandler {
 
   checkTimeout(nowMs: number): string | undefined {
     const isLate =
-      nowMs - this.#startMs >=
+      nowMs - this.#progressMs >=
       snapshotDeadlineMs(this.#snapshot.announcement, this.#acknowledgedBytes);
     return isLate ? 'the snapshot transfer timed out' : undefined;
   }
@@ -119,7 +123,10 @@ export class OutgoingTransfer implements SnapshotFrameHandler {
 export class IncomingTransfer implements SnapshotFrameHandler, IncomingSnapshot {
   readonly #connection: PeerConnection;
   readonly #options: Pick<TransportOptions, 'onSnapshot' | 'policy' | 'monotonicMs'>;
-  #startMs: number;
+  /** When the connection opened, or the offer or a part of the content last arrived. */
+  #progressMs: number;
+  /** How much of the next chunk had arrived at the last check. */
+  #partialBytes = 0;
   #snapshot: SnapshotAnnouncement | undefined;
   #sink: SnapshotSink | undefined;
   #receivedBytes = 0;
@@ -133,7 +140,7 @@ export class IncomingTransfer implements SnapshotFrameHandler, IncomingSnapshot 
   ) {
     this.#connection = connection;
     this.#options = options;
-    this.#startMs = options.monotonicMs();
+    this.#progressMs = options.monotonicMs();
     connection.setSnapshotHandler(this);
   }
 
@@ -144,7 +151,8 @@ export class IncomingTransfer implements SnapshotFrameHandler, IncomingSnapshot 
   }
 
   checkTimeout(nowMs: number): string | undefined {
-    const elapsedMs = nowMs - this.#startMs;
+    if (this.#sink !== undefined) this.#reportPartialChunk(nowMs);
+    const elapsedMs = nowMs - this.#progressMs;
     if (this.#snapshot === undefined) {
       return elapsedMs >= snapshotOfferTimeoutMs
         ? 'timed out waiting for a snapshot offer'
@@ -191,7 +199,7 @@ export class IncomingTransfer implements SnapshotFrameHandler, IncomingSnapshot 
       return undefined;
     }
     this.#snapshot = offer.value;
-    this.#startMs = this.#options.monotonicMs();
+    this.#progressMs = this.#options.monotonicMs();
     this.#options.onSnapshot(key.name, offer.value, this);
     return undefined;
   }
@@ -206,8 +214,19 @@ export class IncomingTransfer implements SnapshotFrameHandler, IncomingSnapshot 
     if (this.#receivedBytes > this.#snapshot.bytes) return 'a snapshot longer than announced';
     if (this.#receivedBytes - this.#writtenBytes > snapshotWindowBytes)
       return 'the snapshot window was exceeded';
+    this.#progressMs = this.#options.monotonicMs();
     this.#sink.onChunk(payload);
     return undefined;
+  }
+
+  /** A slow link may need minutes for one chunk. The sender is told that it is still arriving. */
+  #reportPartialChunk(nowMs: number): void {
+    const { partialBytes } = this.#connection;
+    if (partialBytes > this.#partialBytes) {
+      this.#progressMs = nowMs;
+      this.#sendProgress(false);
+    }
+    this.#partialBytes = partialBytes;
   }
 
   #sendProgress(complete: boolean): void {

@@ -163,11 +163,11 @@ export interface Transport {
     deadlineMs: number,
     done: (reply: CallReply) => void,
   ): void;
-  /**
-   * Sends a snapshot on a new connection, with a size-based deadline. Returns a cancel function.
-   */
+  /** Sends a snapshot on a new connection, for as long as that takes. Returns a cancel function. */
   sendSnapshot(to: NodeName, snapshot: OutgoingSnapshot): () => void;
   isUp(name: string): boolean;
+  /** How much has arrived of the peer's next append, or other large frame, if only a part. */
+  partialBytes(name: string): number;
   /** The certificates that a peer presented on its open connections. */
   certificatesOf(name: string): readonly CertificateId[];
   /** Milliseconds since something arrived from this node, Infinity when never. */

@@ -14,18 +14,34 @@ const createStalledNode = () => {
   const log = createLogger('fatal', 'json', { node: 'n1', part: 'test' });
   const alarms = new Alarms(log, () => 0);
   const from = logIndex(7);
-  const feed = { overdueMs: 0, stuckAt: { from, through: from, suspects: [from] } };
+  const feed = {
+    stalledMs: 0,
+    allowedMs: 0,
+    overdueMs: 0,
+    stuckAt: { from, through: from, suspects: [from] },
+  };
+  const writer = { stalledTicks: 0, cpuMs: 0 };
   let diskError = '';
-  const options = { feed, calls: createCallNetwork()('n1'), alarms, diskError: () => diskError };
+  const options = {
+    feed,
+    writer,
+    calls: createCallNetwork()('n1'),
+    alarms,
+    diskError: () => diskError,
+  };
   const stall = new StallDetector(options as unknown as StallDetectorOptions);
   return {
     stall,
     alarms,
+    feed,
+    writer,
     setDiskError: (reason: string) => {
       diskError = reason;
     },
-    advanceClock: (ms: number) => {
-      feed.overdueMs += ms;
+    advanceClock: (ms: number, cpuMs = ms) => {
+      feed.stalledMs += ms;
+      feed.overdueMs = feed.stalledMs - feed.allowedMs;
+      writer.cpuMs += cpuMs;
       stall.tick(undefined);
     },
   };
@@ -63,4 +79,13 @@ test('the alarm blames no entry if the disk is failing', () => {
   const message = alarms.active[0]?.message ?? '';
   assert.match(message, /SQLITE_IOERR_WRITE.*check its disk/);
   assert.doesNotMatch(message, /entry 7|recovery\.md/);
+});
+
+test('a long statement on a busy machine is no stall, but one that hangs is', () => {
+  const { stall, feed, writer, advanceClock } = createStalledNode();
+  feed.allowedMs = 50_000;
+  for (let tick = 0; tick < 200; tick++) advanceClock(tickMs, 50);
+  assert.equal(stall.isStalled, false);
+  writer.stalledTicks = stallMs / tickMs;
+  assert.equal(stall.isStalled, true);
 });

@@ -62,10 +62,13 @@ test('a follower with an unknown match point is probed one message at a time', (
   node.becomeLeader();
   node.sent();
   assert.equal(appendsTo('b', propose(node, 'x', 'y')).length, 0, 'the first probe is unanswered');
-  node.receive({ kind: 'heartbeat-reply', from: b, to: a, term: term(2), readContext: 0 });
-  assert.equal(appendsTo('b', propose(node, 'z')).length, 0, 'it was sent again, once');
-  node.receive(acceptedBy(b, 2, 2));
-  assert.ok(appendsTo('b', node.receive(acceptedBy(b, 2, 5))).length > 0);
+  const reply = { kind: 'heartbeat-reply', from: b, to: a, term: term(2), readContext: 0 } as const;
+  const sizesAfter = (message: Message): readonly number[] =>
+    appendsTo('b', node.receive(message)).map(({ entries }) => entries.length);
+  assert.deepEqual([sizesAfter(reply), sizesAfter(reply)], [[0], [0]], 'repeated probes are empty');
+  assert.equal(appendsTo('b', propose(node, 'z')).length, 0);
+  assert.deepEqual(sizesAfter(acceptedBy(b, 2, 2)), [3]);
+  assert.deepEqual(sizesAfter(acceptedBy(b, 2, 1)), [], 'their responses cause no copies');
 });
 
 test('lost appends are resent after a heartbeat response', () => {

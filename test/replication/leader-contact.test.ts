@@ -126,13 +126,12 @@ test('after a pause, leadership is unconfirmed unless the node is alone', () => 
   }
 });
 
-test('a new leader reports its inherited index for three seconds, and sends its commit index', () => {
+test('a new leader reports its inherited index for its whole term, and sends its commit index', () => {
   const { raft, contact, run, becomeLeader, annotate } = createFollower();
   becomeLeader();
-  assert.equal(contact.ages(5).inheritedIndex, 8);
+  assert.equal(contact.ages(5).inheritedIndex, 7);
   raft.lastIndex = logIndex(20);
-  assert.equal(run(2900, 5).inheritedIndex, 8);
-  assert.equal(run(100, 5).inheritedIndex, 0);
+  assert.equal(run(60_000, 5).inheritedIndex, 7);
   assert.deepEqual(annotate(heartbeat(0)), heartbeat(5));
 });
 

@@ -24,13 +24,12 @@ test('when catch-up is overdue only stale reads proceed', async (t) => {
   assert.equal(await resultOf(gate.pass(false)), 'reads');
 });
 
-test('a restarted leader keeps refusing reads if its disk fails, but not if an entry never finishes', async (t) => {
+test('a restarted leader keeps refusing reads, unless an entry never finishes', async (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
   const feed = createFeed({ appliedIndex: logIndex(7) });
-  const progress = Object.assign(feed, { overdueMs: 10 * visibleWaitMs });
-  const supervisor = { current: {}, diskError: 'disk I/O error' };
+  const checker = { isStalledForGood: false };
   const raft = { softState: { role: 'leader' }, lastIndex: 9 };
-  const options = { raft, driver: createDriver(), feed, supervisor, disk: { isStalled: false } };
+  const options = { raft, driver: createDriver(), feed, checker };
   const state = new NodeState(options as unknown as NodeStateOptions);
   const gate = new ReadGate();
   const read = (): Promise<string> => {
@@ -40,9 +39,9 @@ test('a restarted leader keeps refusing reads if its disk fails, but not if an e
   assert.equal(await read(), 'waits');
   t.mock.timers.tick(10 * visibleWaitMs);
   assert.equal(await read(), 'not_ready');
-  supervisor.diskError = '';
+  checker.isStalledForGood = true;
   assert.equal(await read(), 'reads');
-  progress.overdueMs = 0;
+  checker.isStalledForGood = false;
   assert.equal(await read(), 'waits');
   feed.appliedIndex = logIndex(9);
   assert.equal(await read(), 'reads');

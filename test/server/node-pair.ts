@@ -142,5 +142,5 @@ export const makeLeader = (successor: PairedNode, other: PairedNode): Promise<tr
     if (other.raftNode.state.view().role === 'leader') void other.raftNode.leadership.resign();
     const { role, appliedIndex, inheritedIndex } = successor.raftNode.state.view();
     const isKnown = other.raftNode.state.view().leader?.name === successor.name;
-    return role === 'leader' && appliedIndex >= inheritedIndex && isKnown;
+    return role === 'leader' && appliedIndex > inheritedIndex && isKnown;
   });

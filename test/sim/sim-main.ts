@@ -1,6 +1,6 @@
 // Runs the simulator over many seeds and prints statistics.
 //
-//  node test/sim/sim-main.ts [--sequencer | --upgrade] [--seeds N] [--from S] [--steps N] [--trace]
+//  npm run sim -- [--sequencer | --upgrade | --slow] [--seeds N] [--from S] [--steps N] [--trace]
 //
 // For a failing seed, prints a trace and the command that reproduces it.
 import { parseArgs } from 'node:util';
@@ -15,6 +15,7 @@ const { values } = parseArgs({
     trace: { type: 'boolean', default: false },
     sequencer: { type: 'boolean', default: false },
     upgrade: { type: 'boolean', default: false },
+    slow: { type: 'boolean', default: false },
     keep: { type: 'boolean', default: false },
   },
 });
@@ -26,19 +27,25 @@ const print = (text: string): void => {
 if (seeds === undefined || from === undefined || steps === undefined) process.exit(2);
 if (![seeds, from, steps].every((value) => Number.isSafeInteger(value) && value > 0)) {
   print(
-    'usage: sim-main.ts [--sequencer | --upgrade] [--seeds N] [--from S] [--steps N] [--trace] [--keep]',
+    'usage: sim-main.ts [--sequencer | --upgrade | --slow] [--seeds N] [--from S] [--steps N] [--trace] [--keep]',
   );
   process.exit(2);
 }
 
-const workload = values.sequencer ? 'sequencer' : 'raft';
+const workload = values.sequencer || values.slow ? 'sequencer' : 'raft';
 const totals = createCounts();
 const names = Object.keys(totals) as (keyof typeof totals)[];
 const startedAt = performance.now();
 let failures = 0;
 let seedsRun = 0;
 for (let seed = from; seed < from + seeds; seed += 1) {
-  const run = { seed, workload, steps, switchesFormat: values.upgrade } as const;
+  const run = {
+    seed,
+    workload,
+    steps,
+    switchesFormat: values.upgrade,
+    hasSlowFaults: values.slow,
+  } as const;
   const result = runSeed({ ...run, trace: values.trace });
   seedsRun += 1;
   for (const name of names) totals[name] += result.counts[name];
@@ -52,7 +59,9 @@ for (let seed = from; seed < from + seeds; seed += 1) {
         .join('\n'),
     );
   print(`seed ${seed} failed: ${result.failure}`);
-  const flag = (values.sequencer ? '--sequencer ' : '') + (values.upgrade ? '--upgrade ' : '');
+  const flag = (['sequencer', 'upgrade', 'slow'] as const)
+    .map((name) => (values[name] ? `--${name} ` : ''))
+    .join('');
   print(`replay: npm run sim -- ${flag}--seeds 1 --from ${seed} --steps ${steps} --trace`);
   if (!values.keep) break;
 }

@@ -73,13 +73,15 @@ export const createSimNetwork = (): SimNetwork => {
         drop(world, message);
         return;
       }
+      const slowMs = world.slow.delayMsOf(message);
+      if (!Number.isFinite(slowMs)) return;
       const link = linkBetween(world, message);
       const copies = random.chance(profile.duplicateChance) ? 2 : 1;
       if (copies > 1) counts.messagesDuplicated += 1;
       for (let copy = 0; copy < copies; copy += 1) {
         const isLong = random.chance(profile.longDelayChance);
         const delayMs = isLong ? random.below(500) : random.below(profile.delayMsMax * 10) / 10;
-        queue.schedule(0.2 + delayMs, () => deliver(world, message, link));
+        queue.schedule(0.2 + delayMs + slowMs, () => deliver(world, message, link));
       }
     },
     injectFault(world) {

@@ -39,7 +39,9 @@ export interface Incarnation {
   readonly node: TestNode;
   /** The values by key, computed from what was applied. */
   values: Map<string, string>;
-  syncScheduled: boolean;
+  /** When the pending sync began, if there is one. */
+  syncingSinceMs: number | undefined;
+  onSynced?: (tookMs: number) => void;
   turnScheduled: boolean;
 }
 
@@ -183,21 +185,25 @@ export const maybeCrash = (world: World, sim: SimNode, where: string): void => {
 
 const scheduleSync = (world: World, sim: SimNode, incarnation: Incarnation): void => {
   const { random, profile } = world;
-  if (incarnation.syncScheduled) return;
+  if (incarnation.syncingSinceMs !== undefined) return;
   if (incarnation.node.disk.unsynced.length === 0) {
     if (random.chance(0.05)) sim.disk.idle();
     return;
   }
-  incarnation.syncScheduled = true;
+  const sinceMs = world.queue.now;
+  incarnation.syncingSinceMs = sinceMs;
   const isSlow = random.chance(profile.slowSyncChance);
   if (isSlow) world.counts.slowSyncs += 1;
   const delayMs = isSlow ? random.below(300) : random.below(profile.syncMsMax * 10) / 10;
   const sync = (): void => {
-    incarnation.syncScheduled = false;
+    incarnation.syncingSinceMs = undefined;
+    incarnation.onSynced?.(world.queue.now - sinceMs);
     // Sync some or all pending writes together, as batching would.
     syncSome(world, sim, incarnation, 1 + random.below(incarnation.node.disk.unsynced.length));
   };
-  world.queue.schedule(delayMs, () => runOnNode(world, sim, sync, incarnation));
+  world.queue.schedule(delayMs, () =>
+    world.slow.pass(sim.id, 'log', () => runOnNode(world, sim, sync, incarnation)),
+  );
 };
 
 const syncSome = (world: World, sim: SimNode, { node }: Incarnation, count: number): void => {
@@ -360,7 +366,7 @@ export const start = (world: World, sim: SimNode): void => {
       hooks: createHooks(world, sim, () => incarnation),
     }),
     values: valuesOf(sim.checkpoint),
-    syncScheduled: false,
+    syncingSinceMs: undefined,
     turnScheduled: false,
   };
   sim.incarnation = incarnation;

@@ -12,6 +12,7 @@ const commitSeedCount = 100;
 /** Fixed seeds. Use sim-main.ts to run more. */
 const seedCount = 500;
 const formatSeedCount = 100;
+const slowSeedCount = 100;
 const steps = 3000;
 
 const runWorkloads = (seed: number): Counts[] =>
@@ -34,6 +35,12 @@ test(`the cluster stays safe and recovers for ${seedCount} fixed seeds`, () => {
     const run = { seed, workload: 'raft', steps, trace: false, switchesFormat: true } as const;
     const { failure, counts } = runSeed(run);
     assert.equal(failure, undefined, `replay: npm run sim -- --upgrade --seeds 1 --from ${seed}`);
+    for (const name of names) totals[name] += counts[name];
+  }
+  for (let seed = 1; seed <= slowSeedCount; seed += 1) {
+    const run = { seed, workload: 'sequencer', steps, trace: false, hasSlowFaults: true } as const;
+    const { failure, counts } = runSeed(run);
+    assert.equal(failure, undefined, `replay: npm run sim -- --slow --seeds 1 --from ${seed}`);
     for (const name of names) totals[name] += counts[name];
   }
   for (const name of names) assert.ok(totals[name] > 0, `some seed has ${name}`);

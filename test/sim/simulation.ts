@@ -14,6 +14,7 @@ import type { DiskOptions } from './sim-disk.ts';
 import { createSimNetwork } from './sim-network.ts';
 import { createSimNode, diskOf, isIntact, type SimNode, start } from './sim-node.ts';
 import { restartLater, startFaults } from './sim-operator.ts';
+import { SlowFaults } from './slow-faults.ts';
 import { type Counts, createCounts, type World } from './world.ts';
 import { WritePathClients } from './write-path/clients.ts';
 
@@ -30,6 +31,8 @@ export interface RunOptions {
   readonly acceptsAnyStoreId?: boolean;
   /** Starts on the old release, and upgrades to the next data format. See data-format.ts. */
   readonly switchesFormat?: boolean;
+  /** For `sequencer`: begins with one slow fault alone, and then adds them to the others. */
+  readonly hasSlowFaults?: boolean;
 }
 
 /** The result of a run. */
@@ -79,7 +82,7 @@ const createNodes = (random: Random, options: DiskOptions): SimNode[] => {
 
 /** Runs one seed. */
 export const runSeed = (options: RunOptions): RunResult => {
-  const { seed, steps, trace, acceptsAnyStoreId = false } = options;
+  const { seed, steps, trace, acceptsAnyStoreId = false, hasSlowFaults = false } = options;
   const timeline: string[] = [];
   const counts = createCounts();
   const random = createRandom(seed);
@@ -111,6 +114,8 @@ export const runSeed = (options: RunOptions): RunResult => {
     diskOptions,
     acceptsAnyStoreId,
     formats: options.switchesFormat === true ? new DataFormats(() => world) : undefined,
+    slow: new SlowFaults(() => world),
+    hasSlowFaults,
     listener: clients.listener,
     raftOptions: {
       electionTicks: 6,
@@ -135,8 +140,15 @@ export const runSeed = (options: RunOptions): RunResult => {
   };
   let failure: string | undefined;
   try {
+    const { profile } = world;
+    if (hasSlowFaults) world.profile = noFaults;
     for (const sim of nodes) start(world, sim);
     clients.start(world);
+    if (hasSlowFaults) {
+      world.slow.checkAvailability(clients);
+      world.profile = profile;
+      world.slow.start();
+    }
     startFaults(world, network);
     world.formats?.startOperator();
     for (let step = 0; step < steps && queue.runNext(); step += 1);
@@ -160,6 +172,7 @@ const recover = (
 ): void => {
   world.trace(() => 'fault injection stops');
   world.profile = noFaults;
+  world.slow.heal();
   network.heal();
   for (const sim of world.nodes) {
     sim.pausedUntil = 0;

@@ -9,6 +9,7 @@ import type { EventQueue } from './event-queue.ts';
 import type { FaultProfile } from './fault-profile.ts';
 import type { DiskOptions } from './sim-disk.ts';
 import type { NodeListener, SimNode } from './sim-node.ts';
+import type { SlowFaults } from './slow-faults.ts';
 
 /** Event counters, printed at the end to show which cases were exercised. */
 export interface Counts {
@@ -72,6 +73,10 @@ export interface Counts {
   formatsSwitchedBySnapshot: number;
   /** Nodes that returned to the old release. */
   downgrades: number;
+  /** See slow-faults.ts, and how leaders without progress tried to give up leading. */
+  slowFaults: number;
+  stalledHandOvers: number;
+  stalledStepDowns: number;
 }
 
 export const createCounts = (): Counts => ({
@@ -123,6 +128,9 @@ export const createCounts = (): Counts => ({
   formatsSwitched: 0,
   formatsSwitchedBySnapshot: 0,
   downgrades: 0,
+  slowFaults: 0,
+  stalledHandOvers: 0,
+  stalledStepDowns: 0,
 });
 
 /** One simulated world. */
@@ -139,6 +147,9 @@ export interface World {
   readonly acceptsAnyStoreId: boolean;
   /** Set if the run upgrades the cluster to the next data format. */
   readonly formats: DataFormats | undefined;
+  /** Without `hasSlowFaults`, it delays nothing. */
+  readonly slow: SlowFaults;
+  readonly hasSlowFaults: boolean;
   /** Replaced when the recovery phase starts. */
   profile: FaultProfile;
   nodeOf(id: NodeId): SimNode | undefined;

@@ -44,6 +44,9 @@ const setUp = (t: TestContext) => {
     configurations,
     commitIndex: 100,
     entryTerm: 1,
+    compactedIndex: 0,
+    replicas: new Set<NodeName>(),
+    driver: createDriver(),
   };
   const sender = new SnapshotSender({
     directory,
@@ -62,10 +65,11 @@ const setUp = (t: TestContext) => {
       get commitIndex() {
         return logIndex(node.commitIndex);
       },
-      termAt: () => term(node.entryTerm),
+      termAt: (index) => (index < node.compactedIndex ? undefined : term(node.entryTerm)),
       reportSnapshot: (to, complete) => results.push(`${to} ${complete ? 'complete' : 'failed'}`),
     },
-    driver: createDriver(),
+    driver: node.driver,
+    isReadReplica: (name) => node.replicas.has(name),
     configurations,
     calls: createCallNetwork()('a'),
     checker,
@@ -108,6 +112,30 @@ test('two followers share one snapshot, the third waits for one of them to end',
   sender.request(b, 3);
   await until('a new snapshot', () => sent.get(b) !== first);
   assert.equal(sent.get(b)?.announcement.index, writer.state.appliedIndex);
+});
+
+test('a waiting voter displaces a read replica, and overtakes those that wait', async (t) => {
+  const { node, sender, sent, aborted } = setUp(t);
+  const voter = nodeNameFrom('e');
+  node.replicas = new Set([b, c, d]);
+  for (const replica of node.replicas) sender.request(replica, 2);
+  await until('two transfers have started', () => sent.size === 2);
+  assert.deepEqual(aborted, []);
+  sender.request(voter, 2);
+  await until('a third has started', () => sent.size === 3);
+  assert.deepEqual([aborted, [...sent.keys()]], [[c], [b, c, voter]]);
+});
+
+test('a transfer that compaction overtakes is abandoned, with an alarm', async (t) => {
+  const { node, sender, sent, aborted, events } = setUp(t);
+  sender.request(b, 2);
+  await until('the transfer has started', () => sent.has(b));
+  node.compactedIndex = sent.get(b)?.announcement.index ?? 0;
+  node.driver.emit('commit', logIndex(100));
+  assert.deepEqual(aborted, []);
+  node.compactedIndex += 1;
+  node.driver.emit('commit', logIndex(100));
+  assert.deepEqual([aborted, events, sender.heldIndex], [[b], ['snapshot_failed'], undefined]);
 });
 
 test('a failed transfer is reported after a pause', async (t) => {

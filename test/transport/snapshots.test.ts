@@ -5,9 +5,12 @@ import { type TestContext, test } from 'node:test';
 import { nodeNameFrom } from '#identity/names.ts';
 import { nodeId, term } from '#raft/types.ts';
 import { frameKind, messageFrameKind } from '#transport/frame-kind.ts';
+import { frameOf } from '#transport/frame-link.ts';
 import {
+  peerIdleTimeoutMs,
   snapshotChunkBytes,
   snapshotFrameBytesMax,
+  snapshotIdleMs,
   snapshotWindowBytes,
 } from '#transport/limits.ts';
 import { encodeMessage } from '#transport/message-codec.ts';
@@ -316,14 +319,20 @@ test('FRM-10 an unfinished transfer and a connection without an offer time out',
   const endless = await snapshotPeer(receiver);
   endless.sendFrame(frameKind.snapshotOffer, offerOf(1024));
   await endless.frame(frameKind.snapshotProgress);
-  // Trickle data and keepalives, so that the idle timeout does not fire.
-  for (let sent = 0; sent < 40 && !endless.closed; sent++) {
-    endless.sendFrame(frameKind.snapshotChunk, Buffer.alloc(1));
-    await until('it arrived', () => receiver.chunks.length > sent || endless.closed);
-    nowMs += 3000;
-    await new Promise((resolve) => setTimeout(resolve, 300));
+  // The chunk arrives at a byte a minute, and each is reported to the sender as progress.
+  const chunk = frameOf(frameKind.snapshotChunk, Buffer.alloc(100));
+  const reports = (): number =>
+    endless.frames.filter(({ kind }) => kind === frameKind.snapshotProgress).length;
+  endless.write(chunk.subarray(0, 4));
+  for (let at = 4; at < 10; at++) {
+    const before = reports();
+    nowMs += 60_000;
+    endless.write(chunk.subarray(at, at + 1));
+    await until('the byte is reported', () => reports() > before || endless.closed);
+    assert.equal(endless.closed, false);
   }
-  assert.ok(endless.closed);
+  nowMs += snapshotIdleMs;
+  await until('it is closed', () => endless.closed);
   assert.match(receiver.node.refused.join(), /the snapshot transfer timed out/);
   const silent = await snapshotPeer(receiver);
   for (let waited = 0; waited < 10 && !silent.closed; waited++) {
@@ -367,11 +376,23 @@ test('accepting a snapshot after its connection has closed calls onClosed', asyn
   assert.equal(onClosed.mock.callCount(), 1);
 });
 
+test('a silent transfer gives way to a new one', async (t) => {
+  let nowMs = 0;
+  const receiver = await openReceiver(t, true, { monotonicMs: () => nowMs });
+  for (const name of ['a', 'a', 'c']) {
+    const peer = await connectAs(name, receiver.node, { connection: 'snapshot' });
+    peer.sendFrame(frameKind.snapshotOffer, offerOf(1024));
+    await peer.frame(frameKind.snapshotProgress);
+    nowMs += peerIdleTimeoutMs;
+  }
+  assert.deepEqual(receiver.closed, Array(2).fill('replaced by a newer snapshot'));
+});
+
 test('a fully received snapshot gets another 30 minutes for verification', () => {
   const snapshot = { bytes: 1000, rawBytes: 2 * 1024 * 1024 };
   assert.deepEqual(
     [snapshotDeadlineMs(snapshot, 999), snapshotDeadlineMs(snapshot, 1000)],
-    [62_000, 1_862_000],
+    [130_000, 1_802_000],
   );
 });
 

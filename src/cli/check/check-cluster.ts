@@ -60,7 +60,7 @@ export const checkCluster = (running: RunningNode | undefined): readonly CheckLi
     safety === undefined
       ? [checkLine('cluster', 'unchecked', `the running node does not report ${subjects}`)]
       : [...checkBackups(safety), ...checkSettings(safety), checkRenewal(safety)];
-  return [checkQuorum(status), ...details, ...checkAlarms(status)];
+  return [checkQuorum(status), ...checkLag(status), ...details, ...checkAlarms(status)];
 };
 
 const checkQuorum = ({ members, leader }: AdminStatus): CheckLine => {
@@ -85,6 +85,26 @@ const checkQuorum = ({ members, leader }: AdminStatus): CheckLine => {
     return checkLine(what, 'weak', detail, `Start or replace ${silent.join(', ')}.`);
   if (spare === 0) return checkLine(what, 'weak', detail, 'Three voters survive one failure.');
   return checkLine(what, 'ok', detail);
+};
+
+/** Under steady writes, a healthy follower is some batches behind. */
+const lagEntriesMax = 10_000;
+
+/** A voter that becomes the leader serves nothing until it has applied its log. */
+const checkLag = ({ members }: AdminStatus): readonly CheckLine[] => {
+  const what = 'lag of the voters';
+  const voters = members.filter(({ role }) => role === 'voter');
+  const lines = voters.flatMap(({ name, answered, lagEntries, applyingSeconds }) => {
+    if (answered !== true || lagEntries === undefined)
+      return [checkLine(what, 'unchecked', `${name} did not report`)];
+    if (lagEntries <= (applyingSeconds === undefined ? lagEntriesMax : 0)) return [];
+    const count = `${lagEntries} ${lagEntries === 1 ? 'entry' : 'entries'}`;
+    const time =
+      applyingSeconds === undefined ? '' : `, and has spent ${applyingSeconds} s on the next`;
+    const hint = 'Let it catch up before you restart the leader.';
+    return [checkLine(what, 'weak', `${name} has ${count} to apply${time}`, hint)];
+  });
+  return lines.length > 0 ? lines : [checkLine(what, 'ok', 'all have nearly applied the log')];
 };
 
 type Backups = NonNullable<SafetyReport['backups']>;

@@ -13,11 +13,16 @@ const promote = targetCommand('promote')
     process.stdout.write(`${name} is now a voter\n`);
   });
 
+const transferNoticeMs = 3000;
+const transferNotice =
+  'waiting for the open transaction, or for a successor to apply the log; see: stockade nodes\n';
+
 const transfer = targetCommand('transfer')
   .description('transfer leadership to another voter')
   .argument('[NAME]', 'the new leader', parseNodeName)
   .addHelpText('after', '\nExample: stockade transfer n2')
   .action(async (name, target) => {
+    using _notice = setTimeout(() => process.stderr.write(transferNotice), transferNoticeMs);
     const leader = await withTargetNode(target, (node) => node.transfer(name ?? ''));
     process.stdout.write(`${leader} is the leader\n`);
   });

@@ -75,6 +75,14 @@ const formatDuration = (ms: number): string => {
   return minutes < 120 ? `${minutes}m` : `${Math.round(minutes / 60)}h`;
 };
 
+/** Of a member that is down, the leader still knows which entries its log lacks. */
+const formatLag = ({ lagEntries, entriesBehind, applyingSeconds }: AdminMember): string => {
+  const entries = lagEntries ?? entriesBehind;
+  if (entries === undefined) return '-';
+  if (entries === 0 || applyingSeconds === undefined) return String(entries);
+  return `${entries} (applying for ${formatDuration(1000 * applyingSeconds)})`;
+};
+
 /** The member table. Without asking the members, only the leader knows their lag. */
 const formatNodes = ({ members, leader }: AdminStatus): string =>
   formatTable([
@@ -83,7 +91,7 @@ const formatNodes = ({ members, leader }: AdminStatus): string =>
       member.name,
       member.role,
       formatState(member, leader),
-      member.name === leader ? '0' : String(member.entriesBehind ?? member.lagEntries ?? '-'),
+      formatLag(member),
       member.peerAddress,
       member.apiUrl,
     ]),

@@ -1,6 +1,10 @@
 // Leadership transfers: at an operator's request, before a shutdown, or because this node cannot
 // lead well. These are only requests: the Raft election decides the result.
-// A planned transfer lets the open transaction finish first. `resign`, for faults, does not.
+//
+// A planned transfer goes on serving until a successor has nearly applied the log, and then lets
+// the open transaction finish. Followers begin a statement only when the leader has finished it, so
+// just after a migration a new leader could serve nothing for as long again. `resign`, for faults,
+// waits for neither.
 
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError, messageOf } from '#errors.ts';
@@ -10,6 +14,7 @@ import { pollUntil, withTimeout } from '#io/timers.ts';
 import { backendRefusalOf } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type NodeId, nodeId } from '#raft/types.ts';
+import type { ApplyFeed } from '#replication/apply-feed.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { Sequencer } from '#replication/sequencer.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -23,19 +28,27 @@ const transferMs = 5000;
 const resignMs = 2000;
 /** Raft aborts a transfer after one election timeout (dissertation 3.10). */
 const electionsMax = 2;
+/** A successor has nearly applied the log if it needs no longer than this for the rest. */
+const nearlyAppliedMs = 1000;
 
 const inProgressError = (): CodedError =>
   new CodedError('not_ready', 'a leadership transfer is already in progress');
 
 export interface LeadershipOptions {
   readonly self: NodeName;
-  readonly raft: Pick<Raft, 'softState' | 'membership' | 'followers' | 'transferLeadership'>;
+  readonly raft: Pick<
+    Raft,
+    'softState' | 'membership' | 'followers' | 'transferLeadership' | 'reportStalled'
+  >;
   readonly driver: Pick<RaftDriver, 'drain'>;
   readonly sequencer: Pick<Sequencer, 'pause' | 'resume' | 'mayTransfer'>;
+  readonly feed: Pick<ApplyFeed, 'appliedIndex'>;
   readonly transport: Pick<Transport, 'isUp'>;
   readonly calls: PeerCalls;
   /** `raft.electionMs`. */
   readonly electionMs: number;
+  /** `raft.catchUpMs`. */
+  readonly catchUpMs: number;
   /** `db.transactionBlockMs`. */
   readonly blockMs: number;
   readonly clock: Pick<Clock, 'monotonicMs'>;
@@ -46,6 +59,8 @@ export class Leadership {
   readonly #options: LeadershipOptions;
   readonly #notServing = new Set<NodeId>();
   #plannedTransfer: Promise<NodeId> | undefined;
+  /** Once the node has begun to stop: the monotonic time after which it waits for no successor. */
+  #stopDeadlineMs: number | undefined;
 
   constructor(options: LeadershipOptions) {
     this.#options = options;
@@ -88,10 +103,23 @@ export class Leadership {
     await pollUntil(() => !this.isLeader, resignMs, clock);
   }
 
+  /**
+   * The first step of a stop: waits until a successor has applied what this node has now. This and
+   * all later transfers share one `catchUpMs`. Never rejects.
+   */
+  async prepareToStop(): Promise<void> {
+    const { catchUpMs, clock, log } = this.#options;
+    const deadlineMs = clock.monotonicMs() + catchUpMs;
+    this.#stopDeadlineMs = deadlineMs;
+    const message = 'still serving, until a successor has applied the log (raft.catchUpMs)';
+    using _notice = setTimeout(() => log.info({ catchUpMs }, message), nearlyAppliedMs);
+    await this.#awaitApplied('', deadlineMs);
+  }
+
   /** Before a stop: makes a planned transfer, or waits for the one in progress. Never rejects. */
   async handOver(): Promise<void> {
     const { raft, transport, clock, log } = this.#options;
-    if (this.successor() === undefined) return;
+    if (this.#reachableVoters.length === 0) return;
     try {
       const successor = await (this.#plannedTransfer ?? this.#plan(''));
       // Until the election ends, other nodes may still forward requests here.
@@ -127,13 +155,14 @@ export class Leadership {
    * @throws CodedError as `stepDown`, or `no_leader`
    */
   async transfer(to: string): Promise<string> {
-    const { self, raft, calls, blockMs, clock } = this.#options;
+    const { self, raft, calls, catchUpMs, blockMs, clock } = this.#options;
     if (raft.membership.learners.includes(nodeId(self))) {
       const message = `${self} is not a voter and cannot transfer the leadership`;
       throw new CodedError('not_leader', message, { hint: 'Run the command on a voter.' });
     }
     const previous = raft.softState.leader;
-    if (to === self) await this.acquire(transferMs);
+    // Without a leader, there is no log to catch up with.
+    if (to === self) await this.acquire(transferMs + (previous === undefined ? 0 : catchUpMs));
     else if (this.isLeader) await this.stepDown(to, transferMs);
     else if (to !== previous)
       await calls.call(previous, peerCalls.transferLeadership, to, transferMs);
@@ -141,7 +170,8 @@ export class Leadership {
       const { leader } = raft.softState;
       return to === '' ? leader !== undefined && leader !== previous : leader === to;
     };
-    if (await pollUntil(isDone, blockMs + transferMs, clock)) return raft.softState.leader ?? to;
+    if (await pollUntil(isDone, catchUpMs + blockMs + transferMs, clock))
+      return raft.softState.leader ?? to;
     const message = `the leadership transfer${to === '' ? '' : ` to ${to}`} has not completed`;
     throw new CodedError('timeout', message, {
       hint: 'Check the current leader with: stockade nodes',
@@ -168,24 +198,76 @@ export class Leadership {
     }
   }
 
+  /** The other voters. Empty unless this node is the leader. */
+  get #reachableVoters(): readonly NodeId[] {
+    const { raft, transport } = this.#options;
+    return raft.followers
+      .map(({ node }) => node)
+      .filter((node) => raft.membership.voters.includes(node) && transport.isUp(node));
+  }
+
   #plan(to: string): Promise<NodeId> {
-    const { sequencer } = this.#options;
-    this.#choose(to);
+    // Refuses at once what no wait can change. A voter that is only behind may yet be chosen.
+    if (to !== '' || this.#reachableVoters.length === 0) this.#choose(to);
     if (this.#plannedTransfer !== undefined) throw inProgressError();
-    sequencer.pause();
-    this.#plannedTransfer = this.#transferWhenIdle(to).finally(() => {
+    this.#plannedTransfer = this.#transferWhenReady(to).finally(() => {
       this.#plannedTransfer = undefined;
-      sequencer.resume();
+      this.#options.sequencer.resume();
     });
     return this.#plannedTransfer;
   }
 
   /** Resolves to the successor when this node's leadership has ended. */
-  async #transferWhenIdle(to: string): Promise<NodeId> {
-    const { raft, driver, sequencer, transport, electionMs, clock } = this.#options;
+  async #transferWhenReady(to: string): Promise<NodeId> {
+    const { raft, sequencer, catchUpMs, clock } = this.#options;
+    const deadlineMs = this.#stopDeadlineMs ?? clock.monotonicMs() + catchUpMs;
+    const isIdle = (): boolean => sequencer.mayTransfer || this.#reachableVoters.length === 0;
+    for (;;) {
+      const isWorthWaiting = (await this.#awaitApplied(to, deadlineMs)) !== undefined;
+      sequencer.pause();
+      await pollUntil(isIdle, Infinity, clock);
+      if (!isWorthWaiting) return this.#transferTo(this.#choose(to));
+      // Writes have gone on meanwhile, and one of them may have been long too.
+      const successor = await this.#awaitApplied(to, clock.monotonicMs() + nearlyAppliedMs);
+      if (successor !== undefined) {
+        // Its last health report may be from the middle of that statement.
+        raft.reportStalled(successor, false);
+        return this.#transferTo(successor);
+      }
+      sequencer.resume();
+    }
+  }
+
+  /**
+   * Resolves to the first voter that has applied what this node has now. That is `to`, or if that
+   * is empty, any that can serve. Undefined at the deadline, or once no such voter is left.
+   */
+  async #awaitApplied(to: string, deadlineMs: number): Promise<NodeId | undefined> {
+    const { feed, calls, clock } = this.#options;
+    const { appliedIndex } = feed;
+    const first = Promise.withResolvers<NodeId>();
+    let isDecided = false;
+    const isCandidate = (name: NodeId): boolean =>
+      this.#reachableVoters.includes(name) &&
+      (to === '' ? !this.#notServing.has(name) : name === to);
+    const isDoneWith = async (name: NodeId): Promise<boolean> => {
+      if (isDecided || !isCandidate(name) || clock.monotonicMs() > deadlineMs) return true;
+      const reply = await calls.tryCall(name, peerCalls.describe, null, transferRequestMs);
+      if (reply === undefined || reply.appliedIndex < appliedIndex) return false;
+      isDecided = true;
+      first.resolve(name);
+      return true;
+    };
+    // Each voter is polled on its own, so that one which hangs does not delay the others.
+    const polls = this.#reachableVoters.map((name) =>
+      pollUntil(() => isDoneWith(name), Infinity, clock),
+    );
+    return Promise.race([first.promise, Promise.all(polls).then(() => undefined)]);
+  }
+
+  async #transferTo(successor: NodeId): Promise<NodeId> {
+    const { raft, driver, transport, electionMs, clock } = this.#options;
     const { term } = raft.softState;
-    await pollUntil(() => sequencer.mayTransfer || this.successor() === undefined, Infinity, clock);
-    const successor = this.#choose(to);
     const refusal = raft.transferLeadership(successor);
     if (refusal?.kind === 'transfer-in-progress') throw inProgressError();
     if (refusal !== undefined) {
@@ -203,8 +285,11 @@ export class Leadership {
   #choose(to: string): NodeId {
     if (!this.isLeader) throw new CodedError('not_leader', 'this node is not the leader');
     const successor = to === '' ? this.successor() : this.#requireTarget(to);
-    if (successor === undefined) throw new CodedError('unreachable', 'cannot find peer');
-    return successor;
+    if (successor !== undefined) return successor;
+    if (this.#reachableVoters.length === 0) throw new CodedError('unreachable', 'cannot find peer');
+    throw new CodedError('not_ready', 'the other voters are still applying earlier writes', {
+      hint: 'Try again when "stockade nodes" shows that one has caught up.',
+    });
   }
 
   #requireTarget(to: string): NodeId {

@@ -138,6 +138,8 @@ export const peerCalls = {
       version: text(256),
       apiUrl: text(1024),
       appliedIndex: count(),
+      /** For how long it has been applying the next entries. Absent before 1.4. */
+      applyingMs: Type.Optional(count()),
       /** It serves `exchangeProfiles`. Version 1.2 omits this. */
       hasProfile: Type.Optional(Type.Boolean()),
     }),
@@ -154,6 +156,8 @@ export const peerCalls = {
       isFull: Type.Boolean(),
       /** Whether it could serve writes as the leader. Absent before 1.3. */
       canServe: Type.Optional(Type.Boolean()),
+      /** How long one operation of its disk takes. Absent before 1.4. */
+      diskMs: Type.Optional(count()),
     }),
   ),
   /** The digest of the users that the peer enforces. */

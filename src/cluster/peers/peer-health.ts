@@ -9,6 +9,7 @@ import type { Clock } from '#io/clock.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type NodeId, nodeId } from '#raft/types.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
+import type { VoterCondition } from '#replication/progress/leader-progress.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Transport } from '#transport/transport.ts';
 import { type PeerCalls, peerCalls } from './peer-calls.ts';
@@ -24,14 +25,20 @@ const skewMsMax = 2000;
 const leaderSkewMsMax = 10_000;
 /** A voter whose database has stalled this long is not chosen for a leadership transfer. */
 const stalledMsMax = 1000;
+/** Nor is one whose disk takes this long for one operation, if there is another. */
+const diskMsMax = 500;
+/** A running member sends at least a keepalive each second. */
+const silentMsMax = 2000;
 
 export interface PeerHealthOptions {
   readonly self: NodeName;
   readonly raft: Pick<Raft, 'softState' | 'membership' | 'reportStalled'>;
-  readonly transport: Pick<Transport, 'isUp'>;
+  readonly transport: Pick<Transport, 'isUp' | 'silentMs'>;
   readonly calls: PeerCalls;
   readonly feed: Pick<ApplyFeed, 'stalledMs'>;
   readonly disk: { readonly canAppend: boolean; setFullVoters(names: readonly string[]): void };
+  /** How long one operation of this node's disk takes, or the current one has taken. */
+  readonly diskMs: () => number;
   readonly leadership: Pick<Leadership, 'resign' | 'reportServing'>;
   readonly apiHealth: { readonly isRunning: boolean; readonly isFailing: boolean };
   /** Whether this node is ready, is not stopping, and would accept at least a DELETE. */
@@ -40,12 +47,12 @@ export interface PeerHealthOptions {
   readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs'>;
 }
 
-interface HealthReport {
+interface HealthReport extends VoterCondition {
   /** The peer's clock minus this node's. */
   readonly offsetMs: number;
   readonly atMs: number;
   readonly isFull: boolean;
-  readonly canServe: boolean;
+  readonly stalledMs: number;
 }
 
 export class PeerHealth {
@@ -54,13 +61,23 @@ export class PeerHealth {
 
   constructor(options: PeerHealthOptions) {
     this.#options = options;
-    const { calls, feed, disk, apiHealth, acceptsWrites, clock } = options;
-    calls.serve(peerCalls.health, () => ({
-      wallMs: clock.wallMs(),
-      stalledMs: Math.round(feed.stalledMs),
-      isFull: !disk.canAppend,
-      canServe: apiHealth.isRunning && !apiHealth.isFailing && acceptsWrites(),
-    }));
+    options.calls.serve(peerCalls.health, () => this.#describeSelf());
+  }
+
+  /**
+   * On the leader: what a member has last reported, however long ago, because a link that stalls
+   * the log stalls the reports too. Undefined if nothing at all arrives from the member.
+   */
+  conditionOf(name: string): VoterCondition | undefined {
+    const { self, transport } = this.#options;
+    if (name === self) return conditionFrom(this.#describeSelf());
+    if (transport.silentMs(name) > silentMsMax) return undefined;
+    return this.#reports.get(name) ?? { canServe: true, diskMs: undefined };
+  }
+
+  /** On the leader: for how long a voter has been applying its next entries, if that is known. */
+  applyingMsOf(name: string): number | undefined {
+    return this.#recentReport(name)?.stalledMs;
   }
 
   /** Evaluates the last responses and polls again. Call it every `healthPollIntervalMs`. */
@@ -88,6 +105,17 @@ export class PeerHealth {
     await Promise.all(peers.map((name) => this.#request(name)));
   }
 
+  #describeSelf() {
+    const { feed, disk, diskMs, apiHealth, acceptsWrites, clock } = this.#options;
+    return {
+      wallMs: clock.wallMs(),
+      stalledMs: Math.round(feed.stalledMs),
+      isFull: !disk.canAppend,
+      canServe: apiHealth.isRunning && !apiHealth.isFailing && acceptsWrites(),
+      diskMs: Math.round(diskMs()),
+    };
+  }
+
   /** Only to a voter that has just said it can serve. Any other might hand it straight back. */
   #resign(): void {
     void this.#options.leadership.resign((name) => this.#recentReport(name)?.canServe === true);
@@ -100,10 +128,12 @@ export class PeerHealth {
     if (health === undefined) return;
     const atMs = clock.monotonicMs();
     const halfWayMs = clock.wallMs() - (atMs - requestedMs) / 2;
-    const { isFull, canServe = true } = health;
-    this.#reports.set(name, { offsetMs: health.wallMs - halfWayMs, atMs, isFull, canServe });
-    leadership.reportServing(name, canServe);
-    raft.reportStalled(name, health.stalledMs >= stalledMsMax);
+    const { isFull, stalledMs } = health;
+    const offsetMs = health.wallMs - halfWayMs;
+    const { canServe, diskMs } = conditionFrom(health);
+    this.#reports.set(name, { offsetMs, atMs, isFull, stalledMs, canServe, diskMs });
+    leadership.reportServing(name, canServe && (diskMs ?? 0) < diskMsMax);
+    raft.reportStalled(name, stalledMs >= stalledMsMax);
   }
 
   #recentReport(name: string): HealthReport | undefined {
@@ -148,6 +178,16 @@ export class PeerHealth {
     if (isAhead || laterClocks.length * 2 > voters.length) this.#resign();
   }
 }
+
+/** Earlier releases leave out the optional fields. */
+const conditionFrom = (health: {
+  isFull: boolean;
+  canServe?: boolean;
+  diskMs?: number;
+}): VoterCondition => ({
+  canServe: health.canServe ?? true,
+  diskMs: health.isFull ? Number.POSITIVE_INFINITY : health.diskMs,
+});
 
 const medianOf = (values: readonly number[]): number => {
   const sorted = [...values].sort((a, b) => a - b);

@@ -37,6 +37,8 @@ export interface PeersOptions {
   readonly material: () => PeerMaterial;
   /** The last entry in this node's database. */
   readonly appliedIndex: () => number;
+  /** For how long the database has been applying its next entries. */
+  readonly applyingMs: () => number;
   /** The fingerprint of this node's SQL engine. */
   readonly engine: string;
   readonly raft: Raft;
@@ -158,7 +160,13 @@ export class Peers extends EventEmitter<PeerEvents> {
       probed.map(async ({ name, apiUrl, peerAddress }) => {
         const startMs = effects.clock.monotonicMs();
         const result = await this.describe(name, timeoutMs).then(
-          ({ version, appliedIndex }) => ({ version, appliedIndex, reachable: true, error: '' }),
+          ({ version, appliedIndex, applyingMs }) => ({
+            version,
+            appliedIndex,
+            applyingMs,
+            reachable: true,
+            error: '',
+          }),
           (error: unknown) => ({ version: '', reachable: false, error: messageOf(error) }),
         );
         const seconds = (effects.clock.monotonicMs() - startMs) / 1000;
@@ -171,7 +179,13 @@ export class Peers extends EventEmitter<PeerEvents> {
   }
 
   #describeSelf() {
-    return { ...this.#description, appliedIndex: this.#options.appliedIndex(), hasProfile: true };
+    const { appliedIndex, applyingMs } = this.#options;
+    return {
+      ...this.#description,
+      appliedIndex: appliedIndex(),
+      applyingMs: Math.round(applyingMs()),
+      hasProfile: true,
+    };
   }
 
   #onLink(name: NodeName, up: boolean, reason: string): void {

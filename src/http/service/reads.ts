@@ -10,7 +10,6 @@ import {
 } from '#http/backend.ts';
 import { invariant } from '#invariant.ts';
 import { type Awaitable, andThen } from '#io/awaitable.ts';
-import { leadershipTransferMs } from '#limits.ts';
 import type { Level } from '#protocol/forward.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import type { AuthorizedSql } from './authorize.ts';
@@ -42,6 +41,8 @@ const stale: LevelOutcome = { error: 'stale read', raftIndex: 0 };
 
 /** As in rqlite, the client's timeout is meant for applying. Confirming leadership gets this. */
 const confirmMsMin = 1000;
+/** How often a read that waits for a new leader's database looks for other reasons to stop. */
+const inheritedPollMs = 100;
 
 /** Waits until this node satisfies a level. Some need the leader. @throws CodedError */
 export const awaitLevel = (
@@ -52,10 +53,26 @@ export const awaitLevel = (
   const { appliedIndex, inheritedIndex } = backend.view;
   if (level === 'none') return isStale(backend, running.options) ? stale : satisfied;
   if (level !== 'weak' || leaderSilentMs(backend) > 0) return awaitQuorum(backend, running, level);
-  if (appliedIndex >= inheritedIndex) return satisfied;
-  running.enter('waiting');
-  // Read even on timeout: if a write is stuck, no other node has newer data.
-  return backend.whenApplied(inheritedIndex, leadershipTransferMs).then(() => satisfied);
+  return appliedIndex >= inheritedIndex ? satisfied : awaitInherited(backend, running);
+};
+
+/**
+ * Followers begin a statement only when the leader has finished it, so a new leader may need
+ * minutes to apply writes that clients have long seen.
+ */
+const awaitInherited = async (backend: Backend, running: RunningRequest): Promise<LevelOutcome> => {
+  for (;;) {
+    running.enter('waiting');
+    const { role, appliedIndex, inheritedIndex, quarantined } = backend.view;
+    if (role !== 'leader') throw new CodedError('not_leader', 'This node is no longer the leader');
+    if (appliedIndex >= inheritedIndex) return satisfied;
+    if (quarantined) throw new CodedError('replica_differs', replicaDiffersMessage);
+    // A node that has forwarded the read gives up at the same deadline, and knows no reason.
+    if (running.options.timeoutMs - running.elapsedMs < 2 * inheritedPollMs) {
+      throw new CodedError('not_ready', inheritedMessage, { applied: 'no' });
+    }
+    await backend.whenApplied(inheritedIndex, inheritedPollMs);
+  }
 };
 
 const awaitQuorum = async (
@@ -195,6 +212,9 @@ const noSql = { texts: [], statements: [], schemaIndex: 0, access: 'read' } as c
 
 const timeoutMessage =
   'the statement exceeded its time limit; see db.statementDeadlineMs, db_timeout and the deadline of the user';
+
+const inheritedMessage =
+  'The new leader is still applying earlier writes; try again, or read older data at level none';
 
 const replicaDiffersMessage =
   'This replica differs from the others; send the request to another node';

@@ -153,6 +153,7 @@ export interface HeartbeatReply {
   term: number;
   readContext: number;
   note: Uint8Array;
+  partialBytes: number;
 }
 
 export declare const HeartbeatReplySchema: Schema<HeartbeatReply>;

@@ -416,6 +416,11 @@ const descriptor = {
           "note": {
            "type": "bytes",
            "id": 5
+          },
+          "partialBytes": {
+           "type": "uint64",
+           "id": 6,
+           "protoName": "partial_bytes"
           }
          }
         },

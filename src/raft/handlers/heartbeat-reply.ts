@@ -4,7 +4,7 @@ import type { HeartbeatReply } from '#raft/message.ts';
 import type { RaftState } from '#raft/raft-state.ts';
 import { finishReadRounds } from '#raft/read-index.ts';
 
-/** Resumes probing, detects lost appends and confirms read-index rounds (6.4). */
+/** Repeats a probe, detects lost appends and confirms read-index rounds (6.4). */
 export const receiveHeartbeatReply = (state: RaftState, message: HeartbeatReply): void => {
   invariant(message.term === state.term, 'a reply is handled in its own term');
   const { role } = state;
@@ -12,7 +12,7 @@ export const receiveHeartbeatReply = (state: RaftState, message: HeartbeatReply)
   const progress = role.progress.get(message.from);
   if (progress === undefined) return;
   progress.recentlyActive = true;
-  progress.probeSent = false;
+  if (progress.probeSent) progress.emptyAppendDue = true;
   const matchUnchanged = progress.match === progress.matchAtHeartbeat;
   if (progress.state === 'replicate' && matchUnchanged && progress.next > progress.match + 1) {
     progress.emptyAppendDue = true;

@@ -116,14 +116,32 @@ const describeNode = (node: RaftNode, notReadyReason: string): AdminStatus => {
       archive: { archivedIndex: archive.archived_index, lagSeconds: archive.lag_seconds },
     }),
     alarms: node.alarms.active.map(({ name, message }) => `${name}: ${message}`),
-    members: describeMembers(node),
+    members: describeMembers(node).map((member) => ({ ...member, ...lagOf(node, member) })),
+  };
+};
+
+/** What this node knows without asking: its own lag and, as the leader, that of its followers. */
+const lagOf = (
+  { identity, writes, checker, peerHealth }: RaftNode,
+  { name, up }: AdminMember,
+): Pick<AdminMember, 'lagEntries' | 'applyingSeconds'> => {
+  const { feed, commitIndex } = writes;
+  const [appliedIndex, applyingMs = 0] =
+    name === identity.name
+      ? [feed.appliedIndex, feed.stalledMs]
+      : [checker.appliedIndexOf(name), peerHealth.applyingMsOf(name)];
+  if (!up || appliedIndex === undefined) return {};
+  return {
+    lagEntries: Math.max(0, commitIndex - appliedIndex),
+    ...(applyingMs >= 1000 && { applyingSeconds: Math.floor(applyingMs / 1000) }),
   };
 };
 
 const withReports = (status: AdminStatus, overview: ClusterOverview): AdminStatus => ({
   ...status,
   members: status.members.map((member) => {
-    const lagEntries = overview.members.find(({ id }) => id === member.name)?.lag_entries;
+    const { lag_entries: lagEntries, applying_seconds: applyingSeconds } =
+      overview.members.find(({ id }) => id === member.name) ?? {};
     const alarms = overview.alarms
       .filter(({ node }) => node === member.name)
       .map(({ name, message }) => `${name}: ${message}`);
@@ -131,6 +149,7 @@ const withReports = (status: AdminStatus, overview: ClusterOverview): AdminStatu
     return {
       ...member,
       ...(lagEntries !== undefined && { lagEntries }),
+      ...(applyingSeconds !== undefined && { applyingSeconds }),
       answered,
       ...(answered && { alarms }),
     };

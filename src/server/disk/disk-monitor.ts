@@ -1,5 +1,6 @@
-// Reacts to a full or unresponsive disk: raises alarms, refuses writes, suspends the log, gives up
-// leadership and frees the reserve file. Each measure is undone when the disk recovers.
+// Reacts to a full or unresponsive disk: raises alarms and refuses writes. For a full one it also
+// suspends the log, gives up leadership and frees the reserve file. Each measure is undone when the
+// disk recovers. Whether a stall ends the leadership is decided in replication/progress.
 
 import type { EventEmitter } from 'node:events';
 import { join } from 'node:path';
@@ -98,7 +99,7 @@ export class DiskMonitor {
       if (full) this.#transferLeadership();
     });
     options.driver.on('role', ({ role }) => {
-      if (role !== 'leader' && this.#isBlocked) this.#transferLeadership();
+      if (role !== 'leader' && this.#isBlocked) this.#abandonWrites();
     });
   }
 
@@ -118,6 +119,11 @@ export class DiskMonitor {
   /** Whether disk writes have stopped completing. */
   get isStalled(): boolean {
     return this.#stall.isStalled || this.#probeStall.isStalled;
+  }
+
+  /** For at least how long the oldest pending append has waited. */
+  get pendingMs(): number {
+    return this.#stall.pendingMs;
   }
 
   /** Whether this node can append to its log. */
@@ -163,7 +169,7 @@ export class DiskMonitor {
     const isCritical = this.#watch.state.level === 'critical';
     if (isCritical) this.#releaseReserveIfFull();
     this.#checkLog(isCritical);
-    if (!isCritical && !this.#isBlocked) return;
+    if (!isCritical && !this.#isLogFull) return;
     this.#pollsSinceTransfer += 1;
     if (this.#pollsSinceTransfer * pollIntervalMs >= transferIntervalMs) this.#transferLeadership();
   }
@@ -219,8 +225,7 @@ export class DiskMonitor {
   }
 
   #checkLog(isSuspended: boolean): void {
-    const { alarms } = this.#options;
-    const wasStalled = this.isStalled;
+    const { alarms, leadership } = this.#options;
     this.#stall.poll(isSuspended);
     this.#probeStall.poll(false);
     this.#probe();
@@ -232,7 +237,7 @@ export class DiskMonitor {
       'log_stalled',
       stallMessage + stallCauses[this.#isLogFull ? 'full' : 'unresponsive'],
     );
-    if (!wasStalled) this.#transferLeadership();
+    if (!leadership.isLeader) this.#abandonWrites();
   }
 
   #probe(): void {
@@ -245,10 +250,14 @@ export class DiskMonitor {
 
   #transferLeadership(): void {
     this.#pollsSinceTransfer = 0;
-    const { leadership, sequencer } = this.#options;
+    const { leadership } = this.#options;
     if (leadership.isLeader) void leadership.resign();
-    // The new leader decides the fate of pending writes, and this disk may never record it.
-    else sequencer.outcomesUnknown(Number.POSITIVE_INFINITY);
+    else this.#abandonWrites();
+  }
+
+  /** The new leader decides the fate of pending writes, and this disk may never record it. */
+  #abandonWrites(): void {
+    this.#options.sequencer.outcomesUnknown(Number.POSITIVE_INFINITY);
   }
 
   #releaseReserveIfFull(): void {
@@ -299,8 +308,7 @@ export const freeReserveForStart = (files: FileSystem, directory: string): boole
 
 /**
  * Detects an append that stays pending for seconds, because the disk hangs or a quota is exhausted.
- * Nothing fails in that case and heartbeats need no disk, so a leader would otherwise keep leading
- * while no write completes.
+ * No call fails in that case, so nothing else would report it.
  */
 class LogStall {
   readonly #pendingAppend: () => number | undefined;
@@ -315,6 +323,10 @@ class LogStall {
 
   get isStalled(): boolean {
     return this.#polls > stallPolls;
+  }
+
+  get pendingMs(): number {
+    return Math.max(0, this.#polls - 1) * pollIntervalMs;
   }
 
   /** @param isSuspended the log is suspended on purpose, which is not a stall */

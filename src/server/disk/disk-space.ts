@@ -30,7 +30,7 @@ export const pollIntervalMs = 1000;
 /** An append that is still pending after this many further polls raises an alarm. */
 export const stallPolls = 5;
 
-/** How often a leader with a full or unresponsive disk retries a leadership transfer. */
+/** How often a leader with a full disk retries a leadership transfer. */
 export const transferIntervalMs = 5000;
 
 /** The reserve is enough for a start and a checkpoint on an otherwise full disk. */

@@ -8,7 +8,7 @@ import { Marker } from '#db/writer/marker.ts';
 import type { ReapResult } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { processCpuMs, residentBytesOf } from '#io/proc.ts';
+import { activityOf, type ProcessActivity, processCpuMs, residentBytesOf } from '#io/proc.ts';
 import { backoffMs, withTimeout } from '#io/timers.ts';
 import type { Child } from '#ipc/child.ts';
 import type { Sample } from '#telemetry/exposition.ts';
@@ -68,6 +68,8 @@ export class WriterSupervisor {
   #marker: Marker | undefined;
   /** The writer that is being started; never rejects. */
   #starting: Promise<WriterProcess | undefined> = Promise.resolve(undefined);
+  /** The process that is opening the database, if any. */
+  #openingPid: number | undefined;
   /** Resolves when the previous writer has exited. */
   #previousExit: Promise<void> = Promise.resolve();
   #attempt = 1;
@@ -119,6 +121,16 @@ export class WriterSupervisor {
       residentBytes: residentBytesOf(this.pid, systemFiles, 'RssAnon'),
       exceedsBudget: this.exceedsBudget(),
     };
+  }
+
+  /**
+   * The activity of the writer, or of the process that is starting in its place. Undefined if there
+   * is neither. Starts that fail again and again achieve nothing, and do not count.
+   */
+  activity(): ProcessActivity | undefined {
+    const isFailing = this.#attempt > 2 && performance.now() - this.#startMs < healthyMs;
+    const pid = this.#writer?.pid ?? (isFailing ? undefined : this.#openingPid);
+    return pid === undefined ? undefined : activityOf(pid, systemFiles);
   }
 
   /** Starts the next writer's process ahead of time, because this one may have to be killed. */
@@ -264,7 +276,10 @@ export class WriterSupervisor {
     return isAlive ? spare : undefined;
   }
 
-  async #spawn(generation: string | undefined, child?: Child): Promise<WriterProcess> {
+  async #spawn(
+    generation: string | undefined,
+    child = spawnWriter(this.#options.directory),
+  ): Promise<WriterProcess> {
     const startMs = performance.now();
     this.#startMs = startMs;
     const start = { ...this.#options, generation };
@@ -295,7 +310,10 @@ export class WriterSupervisor {
       this.#events?.onLost({ killed: false, failure });
       this.#scheduleRestart(failure);
     };
-    const writer = await WriterProcess.start(start, this.#log, { onLost }, child);
+    this.#openingPid = child.pid;
+    const writer = await WriterProcess.start(start, this.#log, { onLost }, child).finally(() => {
+      this.#openingPid = undefined;
+    });
     const { appliedIndex } = writer.started;
     const { lowest, highest } = this.#bounds;
     if (generation === undefined && (appliedIndex < lowest || appliedIndex > highest)) {

@@ -50,3 +50,26 @@ test('stepping down fails if the successor does not take over', async () => {
     message: 'n2 did not take over',
   });
 });
+
+test('a planned transfer serves until a voter has applied the log, and chooses that one', async (t) => {
+  const callsOf = createCallNetwork();
+  const { leadership, sequencer, events } = createLeadership(
+    { catchUpMs: 3_600_000 },
+    callsOf('n1'),
+  );
+  const pause = t.mock.method(sequencer, 'pause');
+  const pausesWhenAsked: number[] = [];
+  callsOf('n2').serve(peerCalls.describe, () => {
+    pausesWhenAsked.push(pause.mock.callCount());
+    return { version: '', apiUrl: '', appliedIndex: pausesWhenAsked.length < 3 ? 6 : 7 };
+  });
+  await leadership.handOver();
+  assert.deepEqual([events, pausesWhenAsked], [['n2'], [0, 0, 0, 1]]);
+});
+
+test('a stop waits no longer than raft.catchUpMs', async () => {
+  const { leadership, events } = createLeadership({ catchUpMs: 5000 });
+  await leadership.prepareToStop();
+  await leadership.handOver();
+  assert.deepEqual(events, ['n4']);
+});

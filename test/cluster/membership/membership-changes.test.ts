@@ -108,7 +108,13 @@ const createLeader = (context: TestContext) => {
   const changes = new MembershipChanges({
     ...options,
     records,
-    leadership: new Leadership({ ...options, sequencer: idleSequencer(), blockMs: 0 }),
+    leadership: new Leadership({
+      ...options,
+      sequencer: idleSequencer(),
+      feed: { appliedIndex: logIndex(0) },
+      catchUpMs: 0,
+      blockMs: 0,
+    }),
   });
   context.after(() => records.close());
   const envelope = (inTerm: number) => ({ from: other, to: self, term: term(inTerm) });

@@ -1,6 +1,7 @@
 // A leader whose transfers are recorded, and never complete.
 import { Leadership, type LeadershipOptions } from '#cluster/membership/leadership.ts';
 import { nodeNameFrom } from '#identity/names.ts';
+import { logIndex } from '#raft/types.ts';
 import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
 
 export const idleSequencer = () => ({
@@ -11,7 +12,7 @@ export const idleSequencer = () => ({
 
 /** The leader n1. The logs of the voters n2 to n4 are successively longer. */
 export const createLeadership = (
-  { stalled = '', down = '', behind = '' } = {},
+  { stalled = '', down = '', behind = '', catchUpMs = 0 } = {},
   calls = createCallNetwork()('n1'),
 ) => {
   /** The targets of the transfers. */
@@ -25,6 +26,7 @@ export const createLeadership = (
       isStalled: node === stalled,
       needsSnapshot: node === behind,
     })),
+    reportStalled: () => undefined,
     transferLeadership: (to: string) => void events.push(to),
   } as unknown as LeadershipOptions['raft'];
   const sequencer = idleSequencer();
@@ -36,10 +38,12 @@ export const createLeadership = (
     transport: { isUp: (name) => name !== down },
     calls,
     sequencer,
+    feed: { appliedIndex: logIndex(7) },
     electionMs: 600,
+    catchUpMs,
     blockMs: 5000,
-    // Every look at the clock takes a second, so that waits end quickly.
-    clock: { monotonicMs: () => (nowMs += 1000) },
+    // Every look at the clock takes half a second, so that waits end quickly.
+    clock: { monotonicMs: () => (nowMs += 500) },
     log: { info: () => undefined },
   });
   return { leadership, raft, sequencer, events };

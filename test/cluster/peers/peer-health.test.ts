@@ -60,7 +60,8 @@ const createLeader = (peers: Readonly<Record<string, Peer>>, tripMs = 0) => {
     apiHealth,
     acceptsWrites: () => true,
     raft,
-    transport: { isUp: (name: string): boolean => peers[name]?.isUp !== false },
+    transport: { isUp: (name: string): boolean => peers[name]?.isUp !== false, silentMs: () => 0 },
+    diskMs: () => 0,
     feed: { stalledMs: 0 },
     disk: {
       canAppend: true,

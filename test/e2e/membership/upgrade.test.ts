@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { Cluster, stockade } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { transferLeadership, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
-import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
+import { assertReplicasMatch, compactLog } from '#test/e2e/support/writes.ts';
 
 const needsRelease = requiresCommit(previousRelease);
 
@@ -40,4 +40,27 @@ test('a rolling upgrade under load loses no acknowledged write', needsRelease, a
   const store = join(cluster.directory, 'backups.json');
   const verified = await stockade(['backups', 'verify', '--store', store]);
   assert.equal(verified.code, 0, verified.stderr);
+});
+
+test('snapshots pass between the two releases in both directions', needsRelease, async (t) => {
+  const old = programOfCommit(previousRelease);
+  const cluster = await Cluster.startFromNothing(3, ['--no-restart'], old);
+  t.after(() => cluster.remove());
+  const { nodes } = cluster.file;
+  const nodeAt = (at: number) => nodes[at] ?? assert.fail();
+  const sendSnapshot = async (from: number, to: number, program?: string): Promise<void> => {
+    await killPid(nodeAt(to).pid, 'SIGINT');
+    await cluster.execute(from, [`CREATE TABLE t${to} AS SELECT randomblob(3e6)`]);
+    await transferLeadership(nodeAt(from).data, nodeAt(from).name);
+    for (const at of nodes.keys()) if (at !== to) await compactLog(cluster, at);
+    let log = '';
+    startNode(t, nodeAt(to).config, 'pipe', program).stderr?.on('data', (text) => {
+      log += String(text);
+    });
+    await eventually('the snapshot is installed', async () => log.includes('snapshot installed'));
+    await waitUntilReady(cluster, to);
+  };
+  await sendSnapshot(1, 0);
+  await sendSnapshot(0, 2, old);
+  await assertReplicasMatch(cluster);
 });

@@ -55,3 +55,22 @@ export const assertReplicasMatch = async (cluster: Cluster): Promise<void> => {
     );
   }
 };
+
+/** Has a node discard what it has logged so far, so that a stopped node needs a snapshot. */
+export const compactLog = async (cluster: Cluster, nodeIndex: number): Promise<void> => {
+  const raftStatus = async () => {
+    const { json } = await cluster.request(nodeIndex, '/status');
+    return (json as { store: { raft: { commit_index: number; last_snapshot_index: number } } })
+      .store.raft;
+  };
+  const { commit_index: index } = await raftStatus();
+  // The archive, and a follower that has only just stopped, hold entries back for a moment.
+  await eventually('the log is compacted', async () => {
+    await cluster.execute(nodeIndex, [
+      'CREATE TABLE IF NOT EXISTS compacted (x)',
+      'DELETE FROM compacted',
+    ]);
+    await cluster.request(nodeIndex, '/snapshot?trailing_logs=1', { method: 'POST' });
+    return (await raftStatus()).last_snapshot_index >= index;
+  });
+};

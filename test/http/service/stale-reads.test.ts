@@ -39,17 +39,22 @@ test('a weak read confirms leadership if the leader has stalled for an election 
   assert.equal(backend.calls.readIndex, 1);
 });
 
-test('a weak read on a new leader waits a bounded time for inherited entries', async (context) => {
+test('a weak read on a new leader waits for inherited entries, and fails at its deadline', async (context) => {
   const { send, backend } = await openTestApiServer(context);
   backend.viewOverrides = { inheritedIndex: 9 };
-  const applyWait = new Promise<readonly [number, (applied: boolean) => void]>((resolve) => {
-    backend.whenApplied = (index) => new Promise((done) => resolve([index, done]));
-  });
-  const response = send('GET', selectOne, { user });
-  const [index, done] = await applyWait;
-  assert.deepEqual([index, backend.calls.read], [9, 0]);
-  done(false);
-  assert.equal((await response).text, oneResult);
+  const late = await send('GET', `${selectOne}&timeout=100ms`, { user });
+  assert.equal(late.status, 503);
+  assert.match(late.text, /"code":"not_ready"/);
+  assert.equal(backend.calls.read, 0);
+  assert.equal((await send('GET', `${selectOne}&level=none`, { user })).text, oneResult);
+  let waits = 0;
+  backend.whenApplied = async (index) => {
+    waits += 1;
+    if (waits === 50) backend.viewOverrides = { inheritedIndex: index, appliedIndex: index };
+    return waits === 50;
+  };
+  assert.equal((await send('GET', selectOne, { user })).text, oneResult);
+  assert.deepEqual([waits, backend.calls.readIndex], [50, 0]);
 });
 
 test('a read is retried on the next leader if the old one stays silent', async (context) => {

@@ -170,18 +170,16 @@ test('at the critical level the monitor suspends the log, resigns and finally fr
     }
   }));
 
-test('a stalled append raises an alarm and transfers leadership until it completes', () =>
+test('a stalled append raises an alarm and refuses writes until it completes', () =>
   inDirectory((directory) => {
     const log = createLogger('silent', 'json', { node: 'n', part: 'node' });
     const alarms = new Alarms(log, () => 0);
     let pendingAppend: number | undefined = 1;
-    let transfers = 0;
     const monitor = createMonitor({
       files: createDisk({ freeBytes: 100 * gib }),
       directory,
       alarms,
       driver: Object.defineProperty(createDriver(), 'pendingAppend', { get: () => pendingAppend }),
-      leadership: leaderThat(() => (transfers += 1)),
     });
     const poll = (times: number): void => {
       for (let polls = 0; polls < times; polls++) monitor.poll();
@@ -195,9 +193,7 @@ test('a stalled append raises an alarm and transfers leadership until it complet
     assert.equal(monitor.isStalled, true);
     assert.match(alarms.active[0]?.message ?? '', /The disk does not respond/);
     assert.equal(monitor.writeRefusal(true)?.code, 'not_ready');
-    assert.equal(transfers, 1);
-    poll(10);
-    assert.equal(transfers, 3, 'a failed transfer is retried, but not on every poll');
+    assert.equal(monitor.pendingMs, 5000);
     pendingAppend = undefined;
     poll(1);
     assert.equal(monitor.isStalled, false);
@@ -245,7 +241,7 @@ test('the last level is kept if free space cannot be measured', () =>
     monitor.stop();
   }));
 
-test('a frozen file system raises an alarm and transfers leadership without a pending append', () =>
+test('a frozen file system is a stall even without a pending append', () =>
   inDirectory((directory) => {
     const probes: (() => void)[] = [];
     const events: string[] = [];
@@ -258,7 +254,7 @@ test('a frozen file system raises an alarm and transfers leadership without a pe
     });
     for (let polls = 0; polls < 7; polls++) monitor.poll();
     assert.deepEqual([probes.length, monitor.canAppend], [1, false]);
-    assert.deepEqual(events, ['log_stalled', 'transfer']);
+    assert.deepEqual([events, monitor.isStalled], [['log_stalled'], true]);
     probes[0]?.();
     monitor.poll();
     assert.equal(monitor.canAppend, true);

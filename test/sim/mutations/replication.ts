@@ -119,7 +119,7 @@ export const replicationMutations: readonly Mutation[] = [
   {
     name: 'a waiting probe is never sent again',
     file: 'raft/handlers/heartbeat-reply.ts',
-    find: '  progress.probeSent = false;\n',
+    find: '  if (progress.probeSent) progress.emptyAppendDue = true;\n',
     replace: '',
   },
   {

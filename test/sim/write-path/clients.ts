@@ -24,6 +24,7 @@ import {
   executedIn,
   type Statement,
 } from './model-database.ts';
+import { watchProgress } from './model-progress.ts';
 import { ModelWriter } from './model-writer.ts';
 
 const attacker = 'mallory';
@@ -263,6 +264,7 @@ export class WritePathClients implements Workload {
     const node = this.#world.nodeOf(incarnation.node.id) ?? this.#world.fail('unknown node');
     const writer = new ModelWriter(this.#world, node, incarnation, this.#engines.install(node));
     this.#engines.watch(node, incarnation, writer);
+    if (this.#world.hasSlowFaults) watchProgress(this.#world, incarnation, writer);
     this.#writers.set(incarnation, writer);
     return writer;
   }

@@ -39,8 +39,9 @@ export class MixedEngines {
 
   /** Called at each start of a node, which may be an upgrade. */
   install({ id }: SimNode): Installation {
-    const { random } = this.#worldOf();
-    this.#olderChance ??= random.pick([0, 0.6]);
+    const { random, hasSlowFaults } = this.#worldOf();
+    // The check of availability needs a quorum that can apply every entry.
+    this.#olderChance ??= hasSlowFaults ? 0 : random.pick([0, 0.6]);
     this.#isOlderLegacy ??= this.#olderChance > 0 && random.chance(0.5);
     const engine = random.chance(this.#olderChance) ? 'older' : 'newer';
     const installation = this.#installations.get(id) ?? {

@@ -6,6 +6,7 @@ import type { Outcome } from '#protocol/outcome.ts';
 import type { WriteRequest } from '#protocol/write-request.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import { ClusterClock } from '#replication/cluster-clock.ts';
+import type { WriterSample } from '#replication/progress/writer-progress.ts';
 import {
   type SequencedBatch,
   type SequencedResult,
@@ -70,6 +71,8 @@ export class ModelWriter implements SequencedWriter {
   readonly hung = new Set<string>();
   /** The next entry, if another engine executed it with another result. */
   blocked: (BlockedEntry & { readonly engine: Engine }) | undefined;
+  /** Called for each command that is applied. */
+  onWrite: (() => void) | undefined;
   readonly #installation: Installation;
   readonly #world: World;
   readonly #node: SimNode;
@@ -80,6 +83,8 @@ export class ModelWriter implements SequencedWriter {
   readonly #clusterClock: ClusterClock;
   #process: WriterProcess | undefined;
   #marker = 0;
+  /** Each step of a call counts as one wait for the disk. */
+  #waits = 0;
   #extraDelayMs = 0;
   #targetIndex = 0;
   #isTransferPlanned = false;
@@ -132,6 +137,16 @@ export class ModelWriter implements SequencedWriter {
     if (this.#process === undefined) return;
     this.#restart();
     this.sequencer.writerLost();
+  }
+
+  /** What the node would see of the process. Undefined if it has nothing to do. */
+  sample(): WriterSample | undefined {
+    const process = this.#process;
+    if (process?.busy !== true) return undefined;
+    return {
+      task: this.sequencer.startedCount + this.appliedIndex,
+      activity: { pid: 1, cpuMs: 0, waits: this.#waits, isRunnable: false },
+    };
   }
 
   /** Runs `action` in the node process after a delay, unless the node has crashed by then. */
@@ -367,6 +382,7 @@ export class ModelWriter implements SequencedWriter {
           this.#fail(`sees cluster time jump by ${elapsedMs} ms at entry ${index}`);
         }
         this.#lastTimes = leader;
+        this.onWrite?.();
       }
       this.appliedIndex = index;
       this.#installation.appliedIndex = index;
@@ -413,12 +429,14 @@ export class ModelWriter implements SequencedWriter {
     const delayMs =
       this.#extraDelayMs + random.below(random.chance(profile.slowSyncChance) ? 120 : 3);
     this.#extraDelayMs = 0;
-    this.later(delayMs, () => {
+    const step = (): void => {
       if (this.#process !== process) return;
+      this.#waits += 1;
       process.calls.shift()?.();
       process.busy = false;
       this.#work(process);
-    });
+    };
+    this.#world.slow.pass(this.#node.id, 'writer', () => this.later(delayMs, step));
   }
 
   #wake(): void {

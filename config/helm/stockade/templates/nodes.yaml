@@ -48,8 +48,8 @@ spec:
       {{- with $.Values.priorityClassName }}
       priorityClassName: {{ quote . }}
       {{- end }}
-      # Covers preStop, db.transactionBlockMs and node.drainMs: under 20 s with the defaults.
-      terminationGracePeriodSeconds: 60
+      # Covers preStop, raft.catchUpMs, db.transactionBlockMs and node.drainMs: under 60 s with the defaults.
+      terminationGracePeriodSeconds: 90
       affinity: {{ toJson $.Values.affinity }}
       topologySpreadConstraints:
         {{- with $.Values.topologySpreadConstraints }}

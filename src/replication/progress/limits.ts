@@ -1,0 +1,7 @@
+// The intervals by which a node judges progress. They are counted in ticks instead of elapsed time,
+// so that a pause of the whole machine counts only once.
+
+export const progressTickMs = 1000;
+
+/** Work that has not advanced for this long has stalled. */
+export const stallTicks = 5;

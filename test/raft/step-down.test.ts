@@ -1,0 +1,51 @@
+// A leader that steps down without a successor.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { stepDownTimeouts } from '#raft/limits.ts';
+import { indexZero, term } from '#raft/types.ts';
+import { a, b, createLeaderOfThree, type LoneNode } from './lone-node.ts';
+
+const electionTicks = 10;
+
+const createFormerLeader = (): LoneNode => {
+  const node = createLeaderOfThree({ electionTicks });
+  node.raft.stepDown();
+  assert.deepEqual(node.raft.softState, { role: 'follower', term: 2, leader: undefined });
+  return node;
+};
+
+const ticksUntilCampaign = ({ raft }: LoneNode): number => {
+  let ticks = 0;
+  for (; raft.softState.role === 'follower' && ticks < 1000; ticks++) raft.tick();
+  return ticks;
+};
+
+test('it keeps voting, and campaigns again after a bounded time', () => {
+  const node = createFormerLeader();
+  const { lastIndex, lastTerm } = node.raft;
+  const request = { kind: 'vote-request', from: b, to: a, term: term(3) } as const;
+  const replies = node.receive({
+    ...request,
+    preVote: false,
+    transfer: false,
+    lastIndex,
+    lastTerm,
+  });
+  assert.ok(replies.some((reply) => reply.kind === 'vote-reply' && reply.granted));
+  assert.equal(ticksUntilCampaign(node), stepDownTimeouts * electionTicks + 1);
+});
+
+test('once another node has led, its timeout is the ordinary one', () => {
+  const node = createFormerLeader();
+  node.receive({
+    kind: 'heartbeat',
+    from: b,
+    to: a,
+    term: term(3),
+    commitIndex: indexZero,
+    readContext: 0,
+  });
+  node.raft.stepDown();
+  assert.equal(node.raft.softState.leader, b, 'a follower ignores the call');
+  assert.ok(ticksUntilCampaign(node) < 2 * electionTicks);
+});

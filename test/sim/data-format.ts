@@ -123,10 +123,11 @@ export class DataFormats {
     return data && { index: report.appliedIndex, term: report.appliedTerm, data, isSwitched };
   }
 
-  /** A node that cannot use the offer is upgraded, as its operator would. */
-  accepts(target: SimNode, offer: Offer): boolean {
+  /** If a snapshot fails because one end runs the old release, the operator upgrades that end. */
+  accepts(sender: SimNode, target: SimNode, offer: Offer): boolean {
     const node = this.#of(target);
     if (offer === undefined) return false;
+    if (node.isSwitched && this.#of(sender).release === 'old') this.#restartWith(sender, 'new');
     if (!offer.isSwitched) return !node.isSwitched;
     if (node.release === 'new') return true;
     this.#restartWith(target, 'new');

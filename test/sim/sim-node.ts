@@ -317,7 +317,7 @@ const sendSnapshot = (
       hasRecordedStoreId(sim) &&
       hasRecordedStoreId(target) &&
       sim.storeId === storeId &&
-      world.formats?.accepts(target, offer) !== false;
+      world.formats?.accepts(sim, target, offer) !== false;
     if (arrives && target !== undefined) {
       world.trace(() => describeMessage(message));
       target.snapshots.set(index, snapshot);

@@ -145,9 +145,13 @@ export class Quarantine {
     this.#updateState({ checkedMs: this.#options.wallMs() });
   }
 
-  /** Whether a repair snapshot is allowed now. A clock that was set back does not block it. */
+  /** Whether a repair snapshot is needed, and allowed now. */
   get maySnapshot(): boolean {
-    if (this.#mark === undefined || this.#isSnapshotPending) return false;
+    return this.#mark !== undefined && !this.#isSnapshotPending && this.mayRepair;
+  }
+
+  /** Whether the hourly limit allows a repair. A clock that was set back does not block one. */
+  get mayRepair(): boolean {
     const sinceMs = this.#options.wallMs() - this.#state.repairedMs;
     return sinceMs < 0 || sinceMs >= repairIntervalMs || this.#isUnverified;
   }

@@ -153,11 +153,14 @@ export class StallDetector {
     }
   }
 
-  /** A snapshot does not help against a failing disk. */
+  /**
+   * A snapshot does not help against a failing disk. One that hangs reports no error, but shows in
+   * a second stall soon after a repair. A quarantine would then outlast the fault by up to an hour.
+   */
   get #shouldGiveUp(): boolean {
-    const { feed, diskError } = this.#options;
+    const { feed, quarantine, diskError } = this.#options;
     const { stalledMs, leaderCpuMs } = feed;
-    if (leaderCpuMs === undefined || diskError() !== '') return false;
+    if (leaderCpuMs === undefined || diskError() !== '' || !quarantine.mayRepair) return false;
     return stalledMs > Math.max(giveUpMsMin, giveUpFactor * leaderCpuMs);
   }
 }

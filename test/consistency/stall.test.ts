@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { stallMs, tickMs } from '#consistency/limits.ts';
 import { StallDetector, type StallDetectorOptions } from '#consistency/stall.ts';
 import { logIndex } from '#raft/types.ts';
@@ -88,4 +89,26 @@ test('a long statement on a busy machine is no stall, but one that hangs is', ()
   assert.equal(stall.isStalled, false);
   writer.stalledTicks = stallMs / tickMs;
   assert.equal(stall.isStalled, true);
+});
+
+test('a follower that hangs is quarantined only if a snapshot may repair it at once', async (t) => {
+  const { feed, alarms } = createStalledNode();
+  const quarantine = { mayRepair: false, begin: t.mock.fn() };
+  const stall = new StallDetector({
+    feed: { ...feed, stalledMs: 60_000, leaderCpuMs: 1 },
+    writer: { stalledTicks: 60 },
+    log: { read: async () => [] },
+    calls: { serve: () => undefined, tryCall: async () => ({ entries: [], appliedIndex: 9 }) },
+    quarantine,
+    alarms,
+    diskError: () => '',
+  } as unknown as StallDetectorOptions);
+  const quarantinesAfterTicks = async (): Promise<number> => {
+    for (let tick = 0; tick < 3; tick++) stall.tick('n2');
+    await nextTurn();
+    return quarantine.begin.mock.callCount();
+  };
+  assert.equal(await quarantinesAfterTicks(), 0);
+  quarantine.mayRepair = true;
+  assert.equal(await quarantinesAfterTicks(), 1);
 });

@@ -119,7 +119,7 @@ const createFastify = (services: Services, idPrefix: string): FastifyInstance =>
     // A slow machine must not fail the start.
     pluginTimeout: 0,
     serverFactory: (handler) => {
-      const queue = new RequestQueue(handler, connections, memory, (error) =>
+      const queue = new RequestQueue(handler, connections, memory, listener.budgets, (error) =>
         services.onFault('', error),
       );
       return listener.server.on('request', (request, response) => queue.add(request, response));

@@ -73,6 +73,8 @@ export const idleReserveMs = 10_000;
 export const largeResponseBytes = 64 * 1024;
 /** Bytes of a response that are encrypted at once, which takes less than a millisecond. */
 export const responseSliceBytes = 256 * 1024;
+/** The same without a login. No user is charged for the slice that a client leaves unread. */
+export const anonymousSliceBytes = 32 * 1024;
 /** After the grace period, a client must read at this rate. A poor mobile link achieves it. */
 export const responseBytesPerSecondMin = 32 * 1024;
 export const responseGraceMs = 10_000;
@@ -82,6 +84,8 @@ export const bodyBytesPerSecondMin = 64 * 1024;
 /** The time that a WebSocket has to log in, and to answer a close frame. */
 export const socketLoginMs = 5000;
 export const socketCloseMs = 2000;
+/** Frames up to the end of its `hello`. Clients send one. */
+export const socketLoginFramesMax = 32;
 /** Shorter than the idle timeout of load balancers, which is 60 s or more. */
 export const socketPingMs = 30_000;
 /** With more in unanswered requests, a WebSocket is read only for its open transaction. */

@@ -29,6 +29,8 @@ export class MemoryAccount {
   readonly valuesMax: number;
   /** The most TLS connections without a login, for whose input no user can be charged. */
   readonly anonymousConnectionsMax: number;
+  /** What the pipelined requests of all those connections may hold, besides `bytesMax`. */
+  readonly anonymousBytesMax: number;
   /** The part of all charges that is for requests. */
   requestBytes = 0;
   readonly #byUser = new Map<string, number>();
@@ -38,6 +40,7 @@ export class MemoryAccount {
     this.bytesMax = bytesMax;
     this.valuesMax = Math.floor(bytesMax / 32);
     this.anonymousConnectionsMax = Math.floor(bytesMax / (64 * 1024));
+    this.anonymousBytesMax = Math.max(guaranteedBytes, bytesMax / 8);
   }
 
   /** Whether a charge of `user` may grow from `fromBytes` to `toBytes`. */

@@ -6,10 +6,8 @@ import type { TLSSocket } from 'node:tls';
 import { chainLengthMax, clientHelloBytesMax, unauthenticatedBytesMax } from '#limits.ts';
 import { itemsOf, loadOpenSsl, type OpenSsl, type Pointer } from './openssl.ts';
 
-/** Controls how much a connection without a verified certificate may send after its handshake. */
+/** Reports what a connection without a verified certificate sends after its handshake. */
 export interface InputMeter {
-  /** Replaces the number of bytes that are left. */
-  allow(bytes: number): void;
   /** Stops counting. */
   end(): void;
 }
@@ -225,7 +223,7 @@ type MessageArguments = [
 
 interface MeteredConnection {
   readonly socket: TLSSocket;
-  readonly onExhausted: () => void;
+  readonly onRecord: (bytes: number) => void;
 }
 
 /**
@@ -251,7 +249,7 @@ export class HandshakeChecks {
         const isCounted = type === recordHeader && bytesLeft !== unlimited;
         if (isSent === 1 || !(isCounted || type === handshakeRecord)) return;
         const input = Buffer.from(ssl.koffi.view(bytes, length));
-        if (isCounted) this.#countRecord(connection, bytesLeft - costOfRecord(input));
+        if (isCounted) this.#countRecord(connection, costOfRecord(input), bytesLeft);
         else this.#checkMessage(connection, input, version, bytesLeft);
       },
     );
@@ -281,37 +279,34 @@ export class HandshakeChecks {
   }
 
   /**
-   * Lets the caller control the input limit of a connection. Each record beyond the limit then
-   * calls `onExhausted`, instead of closing the connection. Call it during 'secureConnection',
+   * Leaves the input limit of a connection to the caller. Each record then calls `onRecord` with
+   * the bytes that it counts as, and none closes the connection. Call it during 'secureConnection',
    * because only the latest handshake is remembered.
    * @returns undefined if the other end has a verified certificate, and so has no limit
    */
-  takeMeter(socket: TLSSocket, onExhausted: () => void): InputMeter | undefined {
+  takeMeter(socket: TLSSocket, onRecord: (bytes: number) => void): InputMeter | undefined {
     // Node does not reveal which `SSL` belongs to a socket. The Finished message links them: both
     // our callback and Node have seen it, and it differs for every handshake.
     const last = this.#lastUnverified;
     if (last === undefined || !socket.getPeerFinished()?.equals(last.finished)) return undefined;
     const { connection } = last;
-    this.#metered.set(connection, { socket, onExhausted });
-    // Once a socket is destroyed, its `SSL` may be freed and the address reused. Without the three
+    this.#metered.set(connection, { socket, onRecord });
+    // Once a socket is destroyed, its `SSL` may be freed and the address reused. Without the
     // checks below, we could write to freed memory or change the limit of another connection.
     socket.once('close', () => {
       if (this.#metered.get(connection)?.socket === socket) this.#metered.delete(connection);
     });
     return {
-      allow: (bytes) => {
-        if (!socket.destroyed) setBytesLeft(this.#ssl, connection, bytes);
-      },
       end: () => {
         if (!socket.destroyed) stopCounting(this.#ssl, connection);
       },
     };
   }
 
-  #countRecord(connection: Pointer, bytesLeft: number): void {
+  #countRecord(connection: Pointer, bytes: number, bytesLeft: number): void {
     const metered = this.#metered.get(connection);
-    if (bytesLeft > 0) setBytesLeft(this.#ssl, connection, bytesLeft);
-    else if (metered?.socket.destroyed === false) metered.onExhausted();
+    if (metered?.socket.destroyed === false) metered.onRecord(bytes);
+    else if (bytes < bytesLeft) setBytesLeft(this.#ssl, connection, bytesLeft - bytes);
     else abort(this.#ssl, connection, reason.dataLengthTooLong);
   }
 

@@ -132,8 +132,8 @@ const loadChecks = (): HandshakeChecks | undefined => {
 /** See `HandshakeChecks.takeMeter`. */
 export const takeInputMeter = (
   socket: TLSSocket,
-  onExhausted: () => void,
-): InputMeter | undefined => loadChecks()?.takeMeter(socket, onExhausted);
+  onRecord: (bytes: number) => void,
+): InputMeter | undefined => loadChecks()?.takeMeter(socket, onRecord);
 
 const installChecks = (
   secureContext: SecureContext,

@@ -10,9 +10,28 @@ export const setReading = (socket: Socket, isReading: boolean): void => {
   else handle?.readStop();
 };
 
-/** Undoes `setReading(socket, false)`, unless Node has meanwhile paused the socket itself. */
-export const resumeReading = (socket: Socket): void =>
-  setReading(socket, Reflect.get(socket, '_handle')?.reading === true);
+const holdersBySocket = new WeakMap<Socket, Set<unknown>>();
+const ignoreStart = (): number => 0;
+
+/** Stops reading until every holder has called `releaseInput`. */
+export const holdInput = (socket: Socket, holder: unknown): void => {
+  const handle = Reflect.get(socket, '_handle');
+  if (!handle) return;
+  holdersBySocket.set(socket, (holdersBySocket.get(socket) ?? new Set()).add(holder));
+  handle.readStop();
+  // The HTTP server would otherwise start reading again, as when a response has drained.
+  handle.readStart = ignoreStart;
+};
+
+/** Undoes `holdInput`. A socket that Node has meanwhile paused itself stays paused. */
+export const releaseInput = (socket: Socket, holder: unknown): void => {
+  const holders = holdersBySocket.get(socket);
+  if (holders?.delete(holder) !== true || holders.size > 0) return;
+  const handle = Reflect.get(socket, '_handle');
+  if (!handle) return;
+  handle.readStart = Object.getPrototypeOf(handle).readStart;
+  if (handle.reading === true) handle.readStart();
+};
 
 /**
  * After a TLS error or a close_notify alert, OpenSSL takes no more input, but Node goes on reading
@@ -26,10 +45,6 @@ export const stopReadingAtEnd = (socket: TLSSocket): void => {
 };
 
 function pushUntilEnd(this: Socket, chunk: unknown, encoding?: BufferEncoding): boolean {
-  if (chunk === null) {
-    setReading(this, false);
-    // Disables `readStart` for good, or the HTTP server would call it when a response has drained.
-    Reflect.set(Reflect.get(this, '_handle') ?? {}, 'readStart', () => 0);
-  }
+  if (chunk === null) holdInput(this, 'the end of the input');
   return Socket.prototype.push.call(this, chunk, encoding);
 }

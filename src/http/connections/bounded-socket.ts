@@ -12,6 +12,7 @@ import {
   responseSliceBytes,
   socketChunkBytesMin,
   socketCloseMs,
+  socketLoginFramesMax,
   socketLoginMs,
   socketPendingBytesMax,
   socketPingMs,
@@ -20,6 +21,8 @@ import { Charge, noMemoryError } from '#http/memory-account.ts';
 import { readingTimeMs, recordCompletion } from '#http/plugins/responses.ts';
 import { nextSlice } from '#http/time-slices.ts';
 import { requestTimeoutMs } from '#limits.ts';
+import type { FrameBoundaries } from './frame-boundaries.ts';
+import { FrameFeed } from './frame-feed.ts';
 
 /** RFC 6455, 7.4, and IANA's registry. */
 export const closeCodes = {
@@ -33,8 +36,8 @@ export const closeCodes = {
 } as const;
 
 const closeReasonCharactersMax = 123;
-/** Of a ping or pong from a client. */
-const controlHeaderBytes = 6;
+/** ws keeps a buffer for each part of an unfinished message, so a smaller part counts as this. */
+const partBytesMin = 128;
 
 /** Lets routes declare a `wsHandler`. The first of `subprotocols` that is offered is chosen. */
 export const registerWebSockets = async (
@@ -47,8 +50,6 @@ export const registerWebSockets = async (
     maxPayload: bytesMax,
     maxBufferedChunks: Math.ceil(Math.max(bytesMax, pipelinedBytesMax) / socketChunkBytesMin),
     closeTimeout: socketCloseMs,
-    // One message per turn of the event loop, so that a flood does not stall other clients.
-    allowSynchronousEvents: false,
     handleProtocols: (offered: Set<string>) =>
       subprotocols.find((name) => offered.has(name)) ?? false,
   };
@@ -71,8 +72,10 @@ export class BoundedSocket {
   readonly #socket: WebSocket;
   readonly #request: FastifyRequest;
   readonly #handlers: SocketHandlers;
-  /** Received before authentication. */
+  readonly #feed: FrameFeed;
+  /** Parsed before authentication. What follows a `hello` waits until that is answered. */
   #anonymousBytes = 0;
+  #anonymousFrames = 0;
   /** Of a message that is not complete yet. */
   #arrivingBytes = 0;
   #arrivingSinceMs = 0;
@@ -91,11 +94,15 @@ export class BoundedSocket {
     this.#handlers = handlers;
     this.#arriving = new Charge(request.server.services.memory, request.state);
     recordCompletion(request, 101);
-    // ws reports nothing of a message before its end.
-    request.socket.prependListener('data', (chunk: Buffer) => this.#onChunk(chunk.length));
+    this.#feed = new FrameFeed({
+      socket: request.socket,
+      budgets: request.server.services.listener.budgets,
+      owner: request.state,
+      onPart: (bytes, frame) => this.#onPart(bytes, frame),
+      onError: (error) => this.fail(error),
+    });
+    socket.on('error', () => this.#feed.end());
     socket.on('message', (data: Buffer, isBinary) => void this.#onMessage(data, isBinary));
-    socket.on('ping', (data) => this.#onControlFrame(data));
-    socket.on('pong', (data) => this.#onControlFrame(data));
     // Check after pending input is read: it may have arrived while this process was paused.
     const checks = setInterval(() => setImmediate(() => this.#check()), connectionCheckMs);
     // Keeps proxies from closing an idle socket, and lets TCP notice a peer that has vanished.
@@ -149,7 +156,7 @@ export class BoundedSocket {
 
   /** Call it when `needsInput` may have become true, other than at the end of a message. */
   maybeResume(): void {
-    if (this.#socket.isPaused) this.#account();
+    if (this.#feed.isPaused) this.#account();
   }
 
   /** `reason` is cut to fit the frame. */
@@ -196,15 +203,15 @@ export class BoundedSocket {
     return this.#request.state.login !== undefined;
   }
 
-  #onChunk(bytes: number): void {
-    if (this.#arrivingBytes === 0) this.#arrivingSinceMs = this.#request.server.services.nowMs();
-    this.#arrivingBytes += bytes;
-    if (!this.#isAuthenticated) this.#anonymousBytes += Math.max(bytes, socketChunkBytesMin);
-    this.#account();
-  }
-
-  #onControlFrame({ length }: Buffer): void {
-    this.#arrivingBytes = Math.max(0, this.#arrivingBytes - controlHeaderBytes - length);
+  #onPart(bytes: number, frame: FrameBoundaries): void {
+    if (!frame.isControl) {
+      if (this.#arrivingBytes === 0) this.#arrivingSinceMs = this.#request.server.services.nowMs();
+      this.#arrivingBytes += Math.max(bytes, partBytesMin);
+    }
+    if (!this.#isAuthenticated) {
+      this.#anonymousBytes += Math.max(bytes, socketChunkBytesMin);
+      if (frame.isComplete) this.#anonymousFrames += 1;
+    }
     this.#account();
   }
 
@@ -232,7 +239,8 @@ export class BoundedSocket {
   /** Charges input to the user. If it is too much, closes the socket and returns false. */
   #admits(charge: Charge, bytes: number): boolean {
     if (!this.#isAuthenticated) {
-      if (this.#anonymousBytes <= pipelinedBytesMax) return true;
+      const hasFewFrames = this.#anonymousFrames <= socketLoginFramesMax;
+      if (hasFewFrames && this.#anonymousBytes <= pipelinedBytesMax) return true;
       this.close(closeCodes.policyViolation, 'Too much was sent before logging in');
       return false;
     }
@@ -251,21 +259,21 @@ export class BoundedSocket {
         this.#pendingBytes > socketPendingBytesMax &&
         !this.#handlers.needsInput()
       : this.#pendingCount > 0;
-    if (isFull || !fits) this.#socket.pause();
-    else if (this.#socket.isPaused) this.#resume();
+    if (isFull || !fits) this.#feed.pause();
+    else if (this.#feed.isPaused) this.#resume();
   }
 
   #resume(): void {
     // The pause was not the client's delay.
     this.#arrivingSinceMs = this.#request.server.services.nowMs();
-    this.#socket.resume();
+    this.#feed.resume();
   }
 
   #check(): void {
     const { state, server } = this.#request;
     const now = server.services.nowMs();
     const arrivalMsMax = requestTimeoutMs + (this.#arrivingBytes * 1000) / bodyBytesPerSecondMin;
-    const isArriving = this.#arrivingBytes > 0 && !this.#socket.isPaused;
+    const isArriving = this.#arrivingBytes > 0 && !this.#feed.isPaused;
     if (now > this.#readDeadlineMs) this.#socket.terminate();
     else if (!this.#isAuthenticated && now - state.startedMs > socketLoginMs)
       this.close(closeCodes.policyViolation, 'The client did not log in');

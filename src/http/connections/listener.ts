@@ -21,9 +21,10 @@ import { headerBytesMax, headersMax, headersTimeoutMs, keepAliveTimeoutMs } from
 import { containServerErrors, describeContainedError } from '#tls/contain-errors.ts';
 import type { FirstBytes } from '#tls/handshake-lane.ts';
 import { HandshakeQueue } from '#tls/handshake-queue.ts';
-import { InputTurns } from '#tls/input-turns.ts';
 import type { HandshakeFailureCode } from '#tls/secure-context.ts';
+import { chunkJoiningRequest } from './body-chunks.ts';
 import type { Connection, ConnectionTable } from './connection-table.ts';
+import { InputBudgets, inputCostUs } from './input-budget.ts';
 import { parseProxyHeader } from './proxy-protocol.ts';
 
 export interface ListenerOptions {
@@ -52,8 +53,8 @@ const plainHttp = /^[A-Z]{3,7} \//;
 
 export class Listener {
   readonly server: Server;
+  readonly budgets = new InputBudgets();
   readonly #handshakes: HandshakeQueue;
-  readonly #inputTurns = new InputTurns();
   readonly #options: ListenerOptions;
   readonly #proxies: readonly AddressRange[];
   /** Connections without TLS yet, by their TCP socket. */
@@ -76,7 +77,7 @@ export class Listener {
       );
       return range;
     });
-    const server = createHttpsServer(options);
+    const server = createHttpsServer(options, this.budgets);
     this.server = server;
     containServerErrors(server, (socket, error) => {
       options.onHandshakeFailed(
@@ -97,10 +98,12 @@ export class Listener {
       },
     });
     server.on('connection', (socket: Socket) => this.#accept(socket));
-    // Node has taken its timers off such a socket. This one lasts until the upgrade succeeds.
-    server.on('upgrade', ({ socket }) =>
-      socket.setTimeout(headersTimeoutMs, () => socket.destroy()),
-    );
+    server.on('secureConnection', (socket) => this.budgets.add(socket, this.#sourceOf(socket)));
+    server.on('upgrade', ({ socket }) => {
+      this.budgets.spend(socket, inputCostUs.upgrade);
+      // Node has taken its timers off such a socket. This one lasts until the upgrade succeeds.
+      socket.setTimeout(headersTimeoutMs, () => socket.destroy());
+    });
     server.on('checkExpectation', ({ socket }) => {
       rejectConnection(socket, 417, 'The only supported Expect header is 100-continue');
     });
@@ -108,7 +111,7 @@ export class Listener {
 
   /** Ends the limits that a TLS connection has before a login. */
   recordLogin(socket: Socket, login: Login): void {
-    this.#inputTurns.remove(socket);
+    this.budgets.recordLogin(socket, this.#sourceOf(socket), login.principal.name);
     // Anyone can act as the anonymous user, so that earns no more handshakes.
     if (login.by !== 'nothing') this.#handshakes.recordLogin(socket);
   }
@@ -203,11 +206,14 @@ export class Listener {
     }
     this.#pending.delete(tcpSocket);
     this.#options.connections.establish(connection, socket);
-    this.#inputTurns.add(socket, sourceOf(connection.address));
     socket.allowHalfOpen = true;
     // A refused certificate holds much memory, so the queue keeps bounding such connections.
     if (this.#options.isRefused(socket)) connection.isRefused = true;
     else this.#handshakes.release(socket);
+  }
+
+  #sourceOf(socket: Socket): string {
+    return sourceOf(this.#options.connections.find(socket)?.address ?? '');
   }
 
   #refuseProxy(socket: Socket): void {
@@ -220,9 +226,13 @@ export class Listener {
 const opensWebSocket = ({ method, url = '', headers }: IncomingMessage): boolean =>
   method === 'GET' && /^\/(?:\?|$)/.test(url) && headers.upgrade?.toLowerCase() === 'websocket';
 
-const createHttpsServer = ({ tls, responseWaitMs }: ListenerOptions): Server => {
+const createHttpsServer = (
+  { tls, responseWaitMs }: ListenerOptions,
+  budgets: InputBudgets,
+): Server => {
   const server = createServer({
     ...tls,
+    IncomingMessage: chunkJoiningRequest(budgets),
     ALPNProtocols: ['http/1.1', 'http/1.0'],
     headersTimeout: headersTimeoutMs,
     // Only an upper bound: plugins/bodies.ts enforces a minimum rate.

@@ -7,6 +7,7 @@ import { CodedError } from '#errors.ts';
 import type { ByteSource } from '#http/backend.ts';
 import { jsonType, prettyJson } from '#http/go-json.ts';
 import {
+  anonymousSliceBytes,
   largeResponseBytes,
   responseBytesPerSecondMin,
   responseGraceMs,
@@ -32,12 +33,13 @@ export const registerResponseHooks = (app: FastifyInstance): void => {
     if (!Buffer.isBuffer(body) || reply.raw.destroyed) return body;
     if (bytes >= largeResponseBytes)
       watchUnsent(reply.raw, new Charge(app.services.memory, state), bytes);
-    if (!hasUnwantedBody && bytes <= responseSliceBytes) return body;
+    const sliceBytes = state.login === undefined ? anonymousSliceBytes : responseSliceBytes;
+    if (!hasUnwantedBody && bytes <= sliceBytes) return body;
     reply.header('content-length', bytes);
-    if (!hasUnwantedBody) return Readable.from(slicesOf(body));
+    if (!hasUnwantedBody) return Readable.from(slicesOf(body, sliceBytes));
     // The client gets the whole response now. Ending the stream closes the connection.
     const stream = new PassThrough();
-    stream.write(body);
+    for (const slice of slicesOf(body, sliceBytes)) stream.write(slice);
     discarder.discard(raw, state.user, () => stream.end());
     return stream;
   };
@@ -65,9 +67,9 @@ const leavesErrorUnread = ({ statusCode, request }: FastifyReply): boolean =>
   request.headers['user-agent'] === undefined;
 
 /** Encrypting a large response in one call would delay every other response. */
-function* slicesOf(body: Uint8Array): Generator<Uint8Array> {
-  for (let at = 0; at < body.length; at += responseSliceBytes) {
-    yield body.subarray(at, at + responseSliceBytes);
+function* slicesOf(body: Uint8Array, sliceBytes = responseSliceBytes): Generator<Uint8Array> {
+  for (let at = 0; at < body.length; at += sliceBytes) {
+    yield body.subarray(at, at + sliceBytes);
   }
 }
 

@@ -13,7 +13,9 @@ export const batchOutcomesBytesMax = 32 * mib;
 export const resultFrameBytesMax = 96 * mib;
 /** Values in one message from a child. Decoded, each takes up to about 60 bytes. */
 export const messageValuesMax = 4_000_000;
-/** Replies that a child has asked for and not read. */
+/** While a child has this much to read, its parent holds back replies, and takes no calls from it. */
+export const backpressureBytes = 16 * mib;
+/** What a child may leave unread. Backpressure keeps an honest one far below this. */
 export const unreadRepliesBytesMax = 4 * resultFrameBytesMax;
 
 /** Largest frame accepted before the peer is known to belong to this cluster. */

@@ -5,6 +5,7 @@ import type { Worker } from 'node:worker_threads';
 import { messageOf } from '#errors.ts';
 import { startThread } from '#io/start-thread.ts';
 import { pauseTolerantTimeout } from '#io/timers.ts';
+import { ForbiddenCall } from '#ipc/child-channel.ts';
 import { createOutputBudget } from '#ipc/child-output.ts';
 import { ThreadClient } from '#ipc/thread.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
@@ -58,7 +59,7 @@ export const createChildRecorder = (audit: Pick<AuditLog, 'record'>) => {
   );
   return ({ time: _time, ...event }: AuditEvent): Promise<boolean> => {
     const mayWrite = budgets.get(event.event);
-    if (mayWrite === undefined) throw new Error('only the node records this kind of event');
+    if (mayWrite === undefined) throw new ForbiddenCall('only the node records this kind of event');
     const line = JSON.stringify(event, (_key, value: unknown) =>
       typeof value === 'string' ? value.slice(0, fieldLengthMax) : value,
     );

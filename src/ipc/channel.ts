@@ -10,7 +10,12 @@
 import { CodedError, isErrorCode, messageOf } from '#errors.ts';
 import { InvariantError, invariant } from '#invariant.ts';
 import { Slab } from '#io/slab.ts';
-import { unreadRepliesBytesMax } from '#limits.ts';
+import {
+  backpressureBytes,
+  payloadBytesMax,
+  resultFrameBytesMax,
+  unreadRepliesBytesMax,
+} from '#limits.ts';
 import { lineLengthMax } from './child-output.ts';
 import { type Call, isEnvelope, type Reply } from './envelope.ts';
 import { type ByteStream, Link, type LinkOptions } from './link.ts';
@@ -62,9 +67,13 @@ export interface ServeOptions<Service> {
  * Checks what an untrusted process sends; see child-channel.ts. A fault completes the sentence "The
  * process sent ...".
  */
-export interface Guard {
+export interface MessageChecks {
   readonly faultOfReply: (method: string, reply: unknown, request: unknown) => string | undefined;
   readonly faultOfCall: (method: string, request: unknown) => string | undefined;
+}
+
+/** The checks of a parent, and what it does when one fails. */
+export interface Guard extends MessageChecks {
   /** Called once, before the channel closes. Returns the error with which calls then reject. */
   readonly onFault: (fault: string) => Error;
 }
@@ -76,6 +85,8 @@ export interface ChannelOptions extends Omit<LinkOptions, 'onFrame' | 'onOversiz
   /** Sends only standard MessagePack, for a process that may be of another release. */
   readonly isPortable?: boolean;
   readonly guard?: Guard;
+  /** In a child: its parent's checks. A message that fails them is not sent, and its call fails. */
+  readonly ownChecks?: MessageChecks;
 }
 
 interface PendingCall {
@@ -110,9 +121,13 @@ const withShortError = (message: Call | Reply): Call | Reply => {
 export class Channel {
   /** The reply to a call of a method that is not served. */
   unservedError = (): CodedError => new CodedError('not_ready', 'this call is not served now');
+  readonly #stream: ByteStream;
   readonly #link: Link;
   readonly #codec: MessageCodec;
   readonly #guard: Guard | undefined;
+  readonly #ownChecks: MessageChecks | undefined;
+  /** Each sends a reply that was held back. The child is not read while there are any. */
+  readonly #heldReplies: (() => void)[] = [];
   readonly #handlers = new Map<string, (call: Call) => void>();
   /** The slot of a call is its ID. */
   readonly #pending = new Slab<PendingCall>();
@@ -120,10 +135,12 @@ export class Channel {
 
   constructor(
     stream: ByteStream,
-    { closedError, isPortable = false, guard, ...options }: ChannelOptions,
+    { closedError, isPortable = false, guard, ownChecks, ...options }: ChannelOptions,
   ) {
     this.#codec = new MessageCodec(isPortable);
+    this.#stream = stream;
     this.#guard = guard;
+    this.#ownChecks = ownChecks;
     this.#closedError = closedError ?? (() => new Error('the other process has exited'));
     this.#link = new Link(stream, {
       ...options,
@@ -152,14 +169,19 @@ export class Channel {
     return this.#link.hasQueuedFrames;
   }
 
+  /** Whether the other end has so much to read that work which can be declined should be. */
+  get isCongested(): boolean {
+    return this.#link.unsentBytes > resultFrameBytesMax;
+  }
+
   /** Lets the other end call the methods of a plain object, in addition to those served so far. */
   serve<Service extends object>(service: Service, options: ServeOptions<Service> = {}): void {
     const { schedule, errorOf = this.#requireCodedError } = options;
     for (const [method, handler] of Object.entries(service)) {
-      this.#handlers.set(method, ({ id, request }) => {
-        const run = (): void => this.#run(id, handler, request, errorOf);
+      this.#handlers.set(method, (call) => {
+        const run = (): void => this.#run(call, handler, errorOf);
         if (schedule === undefined) run();
-        else schedule({ method, request, run } as IncomingCall<Service>);
+        else schedule({ method, request: call.request, run } as IncomingCall<Service>);
       });
     }
   }
@@ -182,12 +204,16 @@ export class Channel {
   ): void {
     if (this.closed) reject(this.#closedError());
     else
-      this.#send({ id: this.#pending.put({ method, request, resolve, reject }), method, request });
+      this.#sendCall({
+        id: this.#pending.put({ method, request, resolve, reject }),
+        method,
+        request,
+      });
   }
 
   /** Like {@link remote}, without replies. */
   notifier<Service>(): Notifier<Service> {
-    return proxyOf((method, request) => this.#send({ method, request })) as Notifier<Service>;
+    return proxyOf((method, request) => this.#sendCall({ method, request })) as Notifier<Service>;
   }
 
   /** Writes queued messages now. Returns whether the pipe accepted everything. */
@@ -219,20 +245,68 @@ export class Channel {
     this.close();
   }
 
+  /** @throws CodedError `result_too_large` */
   #send(message: Call | Reply): void {
+    this.#link.send(this.#codec.encode(message, this.#ownChecks !== undefined));
+  }
+
+  /** A call that may not be sent is rejected, and such a one-way message is dropped. */
+  #sendCall(call: Call): void {
     try {
-      this.#link.send(this.#codec.encode(message));
+      const fault = this.#ownChecks?.faultOfCall(call.method, call.request);
+      if (fault !== undefined)
+        throw new CodedError('bad_request', `A value of the request would lead to ${fault}`);
+      this.#send(call);
     } catch (error) {
-      if ('method' in message && message.id !== undefined) this.#pending.take(message.id);
-      throw error;
+      const pending = call.id === undefined ? undefined : this.#pending.take(call.id);
+      if (!(error instanceof CodedError)) throw error;
+      pending?.reject(new CodedError(error.code, error.message, { applied: 'no' }));
     }
   }
 
-  #reply(reply: Reply): void {
-    if (this.#guard !== undefined && this.#link.unsentBytes > unreadRepliesBytesMax)
-      this.reject('calls without reading their replies');
-    else this.#send(reply);
+  #sendResult(
+    { id, method, request }: Call,
+    result: unknown,
+    fail: (error: unknown) => void,
+  ): void {
+    if (id === undefined) return;
+    try {
+      const fault = this.#ownChecks?.faultOfReply(method, result, request);
+      if (fault !== undefined) throw new Error(`a handler returned ${fault}`);
+      this.#send({ id, result });
+    } catch (error) {
+      fail(error);
+    }
   }
+
+  get #mustHoldReplies(): boolean {
+    if (this.#guard === undefined) return false;
+    return this.#heldReplies.length > 0 || this.#link.unsentBytes > backpressureBytes;
+  }
+
+  /**
+   * A held reply is not encoded yet, so many that share one large value take its memory only once.
+   * A child that never reads is not heard either, and so is killed as one that hangs.
+   */
+  #holdReply(send: () => void): void {
+    if (this.#link.unsentBytes > unreadRepliesBytesMax) {
+      this.reject('calls without reading their replies');
+    } else if (this.#heldReplies.push(send) === 1) {
+      this.#stream.pause?.();
+      this.#link.whenDrained(this.#sendHeldReplies);
+    }
+  }
+
+  readonly #sendHeldReplies = (): void => {
+    while (this.#heldReplies.length > 0 && !this.closed) {
+      if (this.#link.unsentBytes > backpressureBytes) {
+        this.#link.whenDrained(this.#sendHeldReplies);
+        return;
+      }
+      this.#heldReplies.shift()?.();
+    }
+    this.#stream.resume?.();
+  };
 
   #receiveGuarded(frame: Buffer, guard: Guard): void {
     const message = this.#codec.decodeUntrusted(frame);
@@ -277,17 +351,17 @@ export class Channel {
   }
 
   #run(
-    id: number | undefined,
+    call: Call,
     handler: (request: unknown) => unknown,
-    request: unknown,
     errorOf: (error: unknown) => CodedError,
   ): void {
     const succeed = (result: unknown): void => {
-      if (id !== undefined) this.#reply({ id, result });
+      if (this.#mustHoldReplies) this.#holdReply(() => this.#sendResult(call, result, fail));
+      else this.#sendResult(call, result, fail);
     };
-    const fail = (error: unknown): void => this.#sendError(id, errorOf(error));
+    const fail = (error: unknown): void => this.#sendError(call.id, errorOf(error));
     try {
-      const result = handler(request);
+      const result = handler(call.request);
       // Do not await a plain result: the process may block in SQLite before the next microtask.
       if (result instanceof Promise) result.then(succeed, fail);
       else succeed(result);
@@ -297,7 +371,10 @@ export class Channel {
   }
 
   #sendError(id: number | undefined, { code, message, details }: CodedError): void {
-    if (id !== undefined)
-      this.#reply({ id, error: { ...details, cause: undefined, code, message } });
+    if (id === undefined) return;
+    const reply = { id, error: { ...details, cause: undefined, code, message } };
+    if (this.#mustHoldReplies) this.#holdReply(() => this.#send(reply));
+    // An error can quote a value of any size.
+    else this.#send(message.length > payloadBytesMax ? withShortError(reply) : reply);
   }
 }

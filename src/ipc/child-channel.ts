@@ -1,11 +1,15 @@
 // A parent's channel to a child that may have been hijacked through SQLite or by a client. Nothing
 // that the child sends reaches the parent's code unchecked. The first invalid message closes the
 // channel and kills the child, and the parent replaces it as it would after a crash.
+//
+// Clients must not be able to make an honest child send such a message. See `ownChecksOf` and
+// `failOnlyTheCall`, and docs/internals/children.md for every reason for which a child is killed.
 
 import { CodedError } from '#errors.ts';
+import { InvariantError } from '#invariant.ts';
 import type { Plain, Shape } from '#json/message-shape.ts';
 import { resultFrameBytesMax } from '#limits.ts';
-import { Channel, type ChannelOptions } from './channel.ts';
+import { Channel, type ChannelOptions, type MessageChecks } from './channel.ts';
 import type { Child } from './child.ts';
 
 type RequestOf<Method> = Method extends (...request: infer Request) => unknown ? Request[0] : never;
@@ -46,26 +50,12 @@ export const connectChild = <Service, Calls>(
   child: Pick<Child, 'stream' | 'kill'>,
   checks: ChildChecks<Service, Calls>,
   { name, onInvalid, ...options }: ChildChannelOptions,
-): Channel => {
-  const replies = new Map<string, Pick<Shape<never>, 'faultOf'>>(Object.entries(checks.replies));
-  const calls = new Map<string, Pick<Shape<never>, 'faultOf'>>(Object.entries(checks.calls));
-  const fits = new Map(Object.entries(checks.fits ?? {})) as Map<string, Fits>;
-  return new Channel(child.stream, {
+): Channel =>
+  new Channel(child.stream, {
     ...options,
     frameBytesMax: resultFrameBytesMax,
     guard: {
-      faultOfReply: (method, reply, request) => {
-        const fault = replies.get(method)?.faultOf(reply);
-        if (fault !== undefined) return `a malformed reply to ${method} (${fault})`;
-        const isPossible = replies.has(method) && fits.get(method)?.(reply, request) !== false;
-        return isPossible ? undefined : `an impossible reply to ${method}`;
-      },
-      faultOfCall: (method, request) => {
-        const shape = calls.get(method);
-        if (shape === undefined) return 'an unknown call';
-        const fault = shape.faultOf(request);
-        return fault === undefined ? undefined : `a malformed call of ${method} (${fault})`;
-      },
+      ...messageChecksOf(checks, 'faultOf'),
       onFault: (fault) => {
         child.kill();
         const error = new CodedError('internal', `${name} sent ${fault}, and was stopped`, {
@@ -76,6 +66,55 @@ export const connectChild = <Service, Calls>(
       },
     },
   });
-};
+
+/**
+ * The option `ownChecks` of a child that passes on what clients or peers have sent. It covers every
+ * call and reply in `checks`, so a value that the child forgot to validate fails only its request.
+ */
+export const ownChecksOf = <Service, Calls>(checks: ChildChecks<Service, Calls>): MessageChecks =>
+  messageChecksOf(checks, 'faultOfOwn');
+
+/** A parent's handler throws this for a well-formed call that no honest child makes. */
+export class ForbiddenCall extends Error {}
+
+/**
+ * The option `errorOf` for calls that carry input of clients or peers. A handler that throws for a
+ * well-formed call has a bug, which says nothing about the caller.
+ */
+export const failOnlyTheCall =
+  (channel: Channel, onBug: (error: unknown) => void) =>
+  (error: unknown): CodedError => {
+    if (error instanceof CodedError) return error;
+    if (error instanceof InvariantError) throw error;
+    if (error instanceof ForbiddenCall) channel.reject(`a forbidden call (${error.message})`);
+    else onBug(error);
+    return new CodedError('internal', 'Internal error; see the log of the node', {
+      applied: 'unknown',
+    });
+  };
 
 type Fits = (reply: unknown, request: unknown) => boolean;
+type AnyShape = Omit<Shape<never>, 'type'>;
+
+const messageChecksOf = <Service, Calls>(
+  checks: ChildChecks<Service, Calls>,
+  check: keyof AnyShape,
+): MessageChecks => {
+  const replies = new Map<string, AnyShape>(Object.entries(checks.replies));
+  const calls = new Map<string, AnyShape>(Object.entries(checks.calls));
+  const fits = new Map(Object.entries(checks.fits ?? {})) as Map<string, Fits>;
+  return {
+    faultOfReply: (method, reply, request) => {
+      const fault = replies.get(method)?.[check](reply);
+      if (fault !== undefined) return `a malformed reply to ${method} (${fault})`;
+      const isPossible = replies.has(method) && fits.get(method)?.(reply, request) !== false;
+      return isPossible ? undefined : `an impossible reply to ${method}`;
+    },
+    faultOfCall: (method, request) => {
+      const shape = calls.get(method);
+      if (shape === undefined) return 'an unknown call';
+      const fault = shape[check](request);
+      return fault === undefined ? undefined : `a malformed call of ${method} (${fault})`;
+    },
+  };
+};

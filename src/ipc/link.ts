@@ -15,6 +15,8 @@ export interface ByteStream {
   on(event: 'close', listener: () => void): unknown;
   on(event: 'error', listener: (error: Error) => void): unknown;
   destroy(): unknown;
+  pause?(): unknown;
+  resume?(): unknown;
 }
 
 /** Settings of a link. */

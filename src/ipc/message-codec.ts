@@ -3,7 +3,8 @@
 
 // This entry point omits the optional native module, which is no faster for small messages.
 import { Packr, Unpackr } from 'msgpackr/pack';
-import { messageValuesMax } from '#limits.ts';
+import { CodedError } from '#errors.ts';
+import { messageValuesMax, resultFrameBytesMax } from '#limits.ts';
 
 /** The receiver keeps the field names of 64 records, so they must be small. */
 const recordFieldsMax = 255;
@@ -26,6 +27,15 @@ const fitsRecord = (object: Record<string, unknown>): boolean => {
 const reusedBytesMax = 256 * 1024;
 const freshBufferBytes = 8 * 1024;
 
+export const messageTooLarge = (): CodedError =>
+  new CodedError(
+    'result_too_large',
+    'This request needs too large a message between the processes of the node; split it',
+  );
+
+export const isMessageTooLarge = (error: unknown): error is CodedError =>
+  error instanceof CodedError && error.code === 'result_too_large';
+
 /** The encoder and decoder of one end of a channel. */
 export class MessageCodec {
   readonly #isPortable: boolean;
@@ -38,11 +48,18 @@ export class MessageCodec {
     this.#packer = this.#createPacker();
   }
 
-  encode(message: unknown): Buffer {
+  /**
+   * @param isChecked the receiver uses `decodeUntrusted`
+   * @throws CodedError `result_too_large` for a message that would end the channel
+   */
+  encode(message: unknown, isChecked = false): Buffer {
     try {
       const frame = this.#packer.pack(message);
       if (frame.length > reusedBytesMax)
         this.#packer.useBuffer(Buffer.allocUnsafeSlow(freshBufferBytes));
+      // Each value takes at least a byte, so those of a short frame need not be counted.
+      const hasTooManyValues = isChecked && frame.length > messageValuesMax && !isPlainData(frame);
+      if (hasTooManyValues || frame.length > resultFrameBytesMax) throw messageTooLarge();
       return frame;
     } catch (error) {
       // The packer would refer to records of this message, which the other end has not seen.

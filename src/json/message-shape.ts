@@ -30,6 +30,8 @@ type DeepReadonly<Value> = Value extends Uint8Array | string | number
 export interface Shape<in out Value> {
   /** The rule that the value breaks, if any. It contains nothing of the value. */
   readonly faultOf: (value: unknown) => string | undefined;
+  /** The same for a value that is about to be sent, from which no field is removed. */
+  readonly faultOfOwn: (value: unknown) => string | undefined;
   /** Never set. It ties the shape to its type. */
   readonly type?: (value: Value) => Value;
 }
@@ -51,21 +53,29 @@ const ajv = new Ajv({
     context.fail(code`ArrayBuffer.isView(${context.data}) !== ${context.schemaCode}`),
 });
 
-/** The shape of the values that match a schema. It is compiled when it is first used. */
-export const shapeOf = <Schema extends Type.TSchema>(
-  schema: Schema,
-): Shape<Plain<Type.Static<Schema>>> => {
+const checkOf = (schemaOf: () => object): Shape<never>['faultOf'] => {
   let validate: ValidateFunction | undefined;
-  return {
-    faultOf: (value) => {
-      validate ??= ajv.compile(schema);
-      return validate(value) ? undefined : (validate.errors?.[0]?.schemaPath ?? '#');
-    },
+  return (value) => {
+    validate ??= ajv.compile(schemaOf());
+    return validate(value) ? undefined : (validate.errors?.[0]?.schemaPath ?? '#');
   };
 };
 
+const withOtherFieldsKept = (schema: object): object =>
+  JSON.parse(JSON.stringify(schema), (key, value: unknown) =>
+    key === 'additionalProperties' && value === false ? undefined : value,
+  );
+
+/** The shape of the values that match a schema. It is compiled when it is first used. */
+export const shapeOf = <Schema extends Type.TSchema>(
+  schema: Schema,
+): Shape<Plain<Type.Static<Schema>>> => ({
+  faultOf: checkOf(() => schema),
+  faultOfOwn: checkOf(() => withOtherFieldsKept(schema)),
+});
+
 /** For a `void` result or an absent argument, which the receiver never looks at. */
-export const ignored: Shape<undefined> = { faultOf: () => undefined };
+export const ignored: Shape<undefined> = { faultOf: () => undefined, faultOfOwn: () => undefined };
 
 /** A byte array. */
 export const bytes = Type.Unsafe<Uint8Array>({ bytes: true });
@@ -94,6 +104,7 @@ export const kinds = <Variants extends Type.TObject[]>(
 /** A value that may be `undefined`, which is sent as no value. */
 export const orUndefined = <Value>(shape: Shape<Value>): Shape<Value | undefined> => ({
   faultOf: (value) => (value === undefined ? undefined : shape.faultOf(value)),
+  faultOfOwn: (value) => (value === undefined ? undefined : shape.faultOfOwn(value)),
 });
 
 export const text = Type.String();

@@ -102,6 +102,12 @@ export interface BatonClaim {
 export const firstBatonToken = '';
 export const batonTokenLengthMax = 36;
 
+/**
+ * The longest user name, request ID or address of a caller. They end up in statistics, lists and
+ * logs, so unbounded ones could fill a node's memory. Real names have up to 64 characters.
+ */
+export const callerTextLengthMax = 256;
+
 /** A request on behalf of a user that the follower has authenticated. */
 export interface ForwardRequest extends Sql, SqlOverrides {
   readonly kind: ForwardKind;
@@ -159,7 +165,14 @@ const statusMax = 599;
 /** Prevents header injection by another node. */
 const headerValuePattern = /^[ -~]{0,500}$/;
 
-const checkRequest = ({ render, idempotencyKey, transactionId, claim }: ForwardRequest): void => {
+const checkCaller = ({ user, requestId, clientAddress }: Omit<ForwardHeader, 'kind'>): void => {
+  if (Math.max(user.length, requestId.length, clientAddress.length) > callerTextLengthMax)
+    throw malformedMessage('too long a user name, request ID or address');
+};
+
+const checkRequest = (request: ForwardRequest): void => {
+  const { render, idempotencyKey, transactionId, claim } = request;
+  checkCaller(request);
   if (claim && Math.max(claim.token.length, claim.nextToken.length) > batonTokenLengthMax) {
     throw malformedMessage('an invalid token of a baton');
   }
@@ -231,6 +244,7 @@ export type ForwardHeader = Pick<
 export const decodeForwardHeader = (input: Uint8Array): ForwardHeader | undefined => {
   try {
     const header = decodeProto(ForwardHeaderSchema, input);
+    checkCaller(header);
     const kind = forwardKinds[header.kind - 1];
     return kind && { ...header, kind };
   } catch (error) {

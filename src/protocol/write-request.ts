@@ -80,3 +80,8 @@ export const backendRefusalOf = (refusal: Refusal): WriteRefusal => {
       return unreachable(refusal);
   }
 };
+
+export const stepInProgress = refused(
+  'queue_full',
+  'another step of this transaction is running; send one at a time',
+);

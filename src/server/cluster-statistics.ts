@@ -2,6 +2,7 @@
 // idle transactions. They are summed only when someone asks.
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { Backend } from '#http/backend.ts';
+import { singleFlight } from '#io/single-flight.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
 import { type StatementTotals, sumStatistics } from '#telemetry/statement-statistics.ts';
 import { askOthers } from './ask-members.ts';
@@ -20,7 +21,10 @@ const resetOwn = async (node: RaftNode, apiServers: ApiServers): Promise<null> =
 
 /** Lets other members read and reset this node's share. */
 export const serveStatistics = (node: RaftNode, apiServers: ApiServers): void => {
-  node.peers.calls.serve(peerCalls.statistics, () => listOwn(node, apiServers));
+  node.peers.calls.serve(
+    peerCalls.statistics,
+    singleFlight(() => listOwn(node, apiServers)),
+  );
   node.peers.calls.serve(peerCalls.resetStatistics, () => resetOwn(node, apiServers));
 };
 

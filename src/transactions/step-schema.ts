@@ -3,19 +3,15 @@
 import * as Type from 'typebox';
 import { bytes, fields, flag, kinds, maybe, text } from '#json/message-shape.ts';
 import { count } from '#json/shapes.ts';
-import { batonTokenLengthMax } from '#protocol/forward.ts';
+import { batonTokenLengthMax, callerTextLengthMax } from '#protocol/forward.ts';
 
 /**
  * A time limit in milliseconds. Any number passes, because clients can choose a negative or
- * infinite one, and the node kills an API server whose message fails the check.
+ * infinite one.
  */
 export const timeMs = Type.Number();
 
-/**
- * The node keeps statistics and idle streams under a user's name, so an unbounded one could fill
- * its memory. Real names have up to 64 characters.
- */
-const name = Type.String({ maxLength: 256 });
+const name = Type.String({ maxLength: callerTextLengthMax });
 
 /** Who sends a step, and how long it may wait. See `WriteRequest`. */
 export const caller = { user: name, requestId: text, deadlineMs: timeMs };

@@ -14,6 +14,7 @@ import { renderBits } from '#protocol/outcome.ts';
 import type { StatementCost } from '#protocol/statement-cost.ts';
 import {
   refused,
+  stepInProgress,
   type WriteRefusal,
   type WriteReply,
   type WriteRequest,
@@ -119,10 +120,6 @@ const retryCodes = new Set(['not_ready', 'not_leader', 'database_locked']);
 const noSuchTransaction = refused(
   'transaction_ended',
   'no such transaction is open at the leader: it was ended, ran out of time, or the leader changed',
-);
-const stepInProgress = refused(
-  'queue_full',
-  'another step of this transaction is running; send one at a time',
 );
 const clientRollback = refused('transaction_ended', 'its client asked for a rollback');
 const userChanged = refused('transaction_ended', 'the permissions of its user changed');

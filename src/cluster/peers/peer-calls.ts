@@ -10,13 +10,21 @@ import { parseMessage } from '#json/schema.ts';
 import { count } from '#json/shapes.ts';
 import { peerStatisticsSchema } from '#telemetry/statement-schemas.ts';
 import type { CallReply, CallResponse, Transport } from '#transport/transport.ts';
+import { CallBudget } from './call-budget.ts';
 import { clusterChangeSchema, memberSchema } from './cluster-change.ts';
 import { overviewSchema } from './overview-message.ts';
 import { profileSchema } from './profile-message.ts';
 
-/** A call's method number on the wire, and the schemas of its messages. */
-export interface PeerCall<Request extends Type.TSchema, Reply extends Type.TSchema> {
+interface PeerMethod {
+  /** Its number on the wire. */
   readonly method: number;
+  /** For a small call with a large reply: what that counts as in the caller's `CallBudget`. */
+  readonly replyBytes?: number;
+}
+
+/** A call, with the schemas of its messages. */
+export interface PeerCall<Request extends Type.TSchema, Reply extends Type.TSchema>
+  extends PeerMethod {
   readonly request: Request;
   readonly response: Type.TUnsafe<Response<Type.Static<Reply>>>;
 }
@@ -165,7 +173,7 @@ export const peerCalls = {
   /** Between voters: the caller's profile, for the peer's. */
   exchangeProfiles: define(60, profileSchema, profileSchema),
   /** The peer's share of the statement statistics. */
-  statistics: define(45, none, peerStatisticsSchema),
+  statistics: { ...define(45, none, peerStatisticsSchema), replyBytes: 1024 * 1024 },
   resetStatistics: define(46, none, none),
   /** From a voter: the peer's alarms, backups and running requests. */
   overview: define(47, none, overviewSchema),
@@ -232,8 +240,11 @@ type BytesHandler = (payload: Buffer, from: NodeName) => Promise<CallResponse>;
 export class PeerCalls {
   readonly #transport: Pick<Transport, 'call'>;
   readonly #handlers = new Map<number, BytesHandler>();
+  readonly #budget: CallBudget;
 
-  constructor(transport: Pick<Transport, 'call'>) {
+  /** @param memoryBytes `node.memoryBytes` */
+  constructor(transport: Pick<Transport, 'call'>, memoryBytes = 0) {
+    this.#budget = new CallBudget(memoryBytes);
     this.#transport = transport;
   }
 
@@ -305,9 +316,18 @@ export class PeerCalls {
     });
   }
 
-  /** Sets the handler of a call that is not JSON. It must not reject. */
-  serveBytes({ method }: { readonly method: number }, handler: BytesHandler): void {
-    this.#handlers.set(method, handler);
+  /**
+   * Sets the handler of a call that is not JSON. It must not reject. A call beyond its peer's
+   * budget is declined, so the peer knows that it may send it again.
+   */
+  serveBytes({ method, replyBytes = 0 }: PeerMethod, handler: BytesHandler): void {
+    this.#handlers.set(method, async (payload, from) => {
+      const bytes = payload.length + replyBytes;
+      if (!this.#budget.tryAdd(from, bytes)) return 'declined';
+      const response = await handler(payload, from);
+      this.#budget.remove(from, bytes);
+      return response;
+    });
   }
 
   /** Handles a peer's call. Declines it if no component serves it yet. */

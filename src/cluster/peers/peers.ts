@@ -124,7 +124,7 @@ export class Peers extends EventEmitter<PeerEvents> {
       random: () => random.below(2 ** 32) / 2 ** 32,
     });
     const { transport } = this;
-    this.calls = new PeerCalls(transport);
+    this.calls = new PeerCalls(transport, config.node.memoryBytes);
     this.introductions = new Introductions({ self, members, transport, calls: this.calls, clock });
     this.calls.serve(peerCalls.describe, () => this.#describeSelf());
     members.on('change', () => this.update());

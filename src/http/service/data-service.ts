@@ -49,7 +49,12 @@ import {
   type RunningSql,
 } from './running-requests.ts';
 import type { StatementRecorder } from './statement-recorder.ts';
-import { describe, isTransactionStep, runTransactionStep } from './transaction-steps.ts';
+import {
+  describe,
+  isTransactionStep,
+  runTransactionStep,
+  type StepServices,
+} from './transaction-steps.ts';
 import { WaitingWrites } from './waiting-writes.ts';
 import { proposeLoadStep, write } from './writes.ts';
 
@@ -89,6 +94,7 @@ export class DataService {
   readonly #options: DataServiceOptions;
   readonly #reads: Reads;
   readonly #readTransactions: ReadTransactions;
+  readonly #steps: StepServices;
   readonly #streams: IdleStreams;
   readonly #waitingWrites: WaitingWrites;
   /** Shared by all requests that wait for a leader. */
@@ -97,6 +103,8 @@ export class DataService {
 
   constructor(options: DataServiceOptions) {
     this.#options = options;
+    const { backend, authorizer, recorder } = options;
+    this.#steps = { backend, authorizer, recorder, stepsInProgress: new Map() };
     this.#reads = new Reads(options.backend, options.reads, options.recorder);
     this.#readTransactions = new ReadTransactions(options.backend, options.transactions);
     this.#waitingWrites = new WaitingWrites(options.nowMs, options.transactions.idleMs);
@@ -214,7 +222,7 @@ export class DataService {
     const isLeader = backend.view.role === 'leader';
     const mayOnlyRead = running.isReadOnly || request.kind === 'request';
     if (!isLeader && !(mayOnlyRead && level === 'none')) return forward(backend, running, level);
-    if (isTransactionStep(request.kind)) return runTransactionStep(this.#options, running);
+    if (isTransactionStep(request.kind)) return runTransactionStep(this.#steps, running);
     if (request.kind === 'load-step') {
       running.enter('proposed');
       return proposeLoadStep(backend, caller, request.step);

@@ -4,8 +4,10 @@
 import { CodedError } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
 import { proposeDeadlineMs } from '#http/limits.ts';
+import { noMemoryError } from '#http/memory-account.ts';
 import { InvariantError, invariant } from '#invariant.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
+import { stepInProgress } from '#protocol/write-request.ts';
 import type { RanReply, TransactionAction, TransactionReply } from '#transactions/transactions.ts';
 import type { AuthorizedSql, AuthorizeOptions, RequestAuthorizer } from './authorize.ts';
 import {
@@ -26,10 +28,12 @@ import { commandOf, timeoutsOf } from './writes.ts';
 type AcceptedReply = Exclude<TransactionReply, BackendRefusal>;
 type TransactionState = Extract<TransactionReply, { readonly kind: 'state' }>;
 
-interface StepServices {
+export interface StepServices {
   readonly backend: Backend;
   readonly authorizer: RequestAuthorizer;
   readonly recorder: StatementRecorder;
+  /** The step with SQL that each transaction has in this API server, by its ID and user. */
+  readonly stepsInProgress: Map<string, RunningSql>;
 }
 
 /** Whether a request is a step of an interactive transaction or of a Hrana stream. */
@@ -41,17 +45,43 @@ export const runTransactionStep = async (
   services: StepServices,
   running: RunningRequest,
 ): Promise<DataResult> => {
-  const { backend, authorizer } = services;
+  const { backend, authorizer, stepsInProgress } = services;
   if (!hasSql(running))
     return resultOfStep(await transact(backend, running, actionOf(running.request)));
   const { kind, transactionId } = running.request;
   if (kind === 'transaction-open') return openAndRun(services, running);
-  if (kind === 'transaction-run') return runStatements(services, running);
-  return describe(
-    authorizer,
-    running,
-    transactionId === undefined ? {} : connectionOf(await inspect(backend, running)),
-  );
+  if (kind === 'describe' && transactionId === undefined) return describe(authorizer, running, {});
+  // The node runs one step at a time too, but tells any number of them about the transaction's
+  // schema changes, which can have megabytes.
+  const key = `${transactionId} ${running.caller.user}`;
+  const other = stepsInProgress.get(key);
+  if (other !== undefined) return refuseParallelStep(backend, running, other);
+  stepsInProgress.set(key, running);
+  try {
+    if (kind === 'transaction-run') return await runStatements(services, running);
+    const state = await inspect(backend, running);
+    return await describe(authorizer, running, connectionOf(running, state));
+  } finally {
+    stepsInProgress.delete(key);
+  }
+};
+
+/** Refuses a step as the node would, which first looks at its baton. @throws CodedError */
+const refuseParallelStep = async (
+  backend: Backend,
+  running: RunningSql,
+  other: RunningSql,
+): Promise<never> => {
+  const { claim } = running.request;
+  if (claim !== undefined) {
+    // The other step may not have reached the node yet, and must not lose its baton to this one.
+    if (claim.token === other.request.claim?.token)
+      throw new CodedError('transaction_ended', 'another request has used this baton', {
+        applied: 'no',
+      });
+    await transact(backend, running, { kind: 'claim', id: continuedId(running.request), claim });
+  }
+  return accepted<never>(stepInProgress);
 };
 
 /** Statements that are refused, or whose schema changes meanwhile, are left to a later step. */
@@ -77,7 +107,7 @@ const runStatements = async (services: StepServices, running: RunningSql): Promi
     ? inspect(backend, running)
     : run(services, running, guess));
   if (reply.kind === 'state') {
-    const sql = await authorizer.authorize(running, connectionOf(reply));
+    const sql = await authorizer.authorize(running, connectionOf(running, reply));
     reply = await run(services, running, sql, reply.revision);
   }
   if (reply.kind === 'schema-changed') throw new SchemaChanged(reply.schemaIndex);
@@ -155,11 +185,18 @@ const inspect = async (backend: Backend, running: RunningSql): Promise<Transacti
   return state;
 };
 
-/** A step is authorized with the settings of its transaction, whatever its request says. */
-const connectionOf = ({ prefix, foreignKeys }: TransactionState): AuthorizeOptions => ({
-  prefix,
-  foreignKeys,
-});
+/**
+ * A step is authorized with the settings of its transaction, whatever its request says.
+ * @throws CodedError `queue_full` if its user has no memory left for the schema changes
+ */
+const connectionOf = (
+  { caller }: RunningSql,
+  { prefix, foreignKeys }: TransactionState,
+): AuthorizeOptions => {
+  const bytes = prefix.reduce((sum, text) => sum + text.length, 0);
+  if (caller.charge?.cover(bytes) === false) throw noMemoryError();
+  return { prefix, foreignKeys };
+};
 
 const actionOf = (request: DataRequest): TransactionAction => {
   const { kind } = request;

@@ -4,6 +4,7 @@
 import { randomBytes, randomInt } from 'node:crypto';
 import { availableParallelism } from 'node:os';
 import { fileURLToPath } from 'node:url';
+import { inspect } from 'node:util';
 import { openAuth } from '#auth/auth.ts';
 import { authFileRulesOf } from '#auth/auth-file.ts';
 import { failedReload } from '#auth/auth-file-watcher.ts';
@@ -23,6 +24,7 @@ import {
 import { openFilesMax, residentBytesOf } from '#io/proc.ts';
 import { Channel } from '#ipc/channel.ts';
 import { handleFromParent, pipeToParent } from '#ipc/child.ts';
+import { failOnlyTheCall, ownChecksOf } from '#ipc/child-channel.ts';
 import { reportChildOutput } from '#ipc/child-output.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
 import { connectionsMax, consoleFileBytesMax, resultFrameBytesMax } from '#limits.ts';
@@ -40,6 +42,7 @@ import { httpsServerOptions } from '#tls/tls-options.ts';
 import { version } from '#version.ts';
 import { ReaderPool } from '#workers/reader/reader-pool.ts';
 import { readWalBytes, WalWatch, withoutLargestCommit } from '#workers/writer/wal-watch.ts';
+import { apiServerChecks } from './api-checks.ts';
 import { createApiService, type PushedState, type RunningApiServer } from './api-service.ts';
 import type { HostService } from './host-service.ts';
 import { openHttpsFiles } from './https-files.ts';
@@ -235,10 +238,14 @@ const listeningHandle = handleFromParent();
 
 const channel = new Channel(pipeToParent(), {
   frameBytesMax: resultFrameBytesMax,
+  ownChecks: ownChecksOf(apiServerChecks),
   // The fixed cost of a batch in the node, log and writer equals that of about thirty writes.
   gathers: availableParallelism() <= fewCoresMax,
   onClose: () => exitNow(0),
 });
 const node = channel.remote<NodeService>();
 const host = channel.remote<HostService>();
-channel.serve(createApiService(openApiServer));
+channel.serve(createApiService(openApiServer), {
+  // The node logs what this process prints.
+  errorOf: failOnlyTheCall(channel, (error) => process.stderr.write(`${inspect(error)}\n`)),
+});

@@ -12,7 +12,7 @@ import type { KillResult } from '#http/service/running-requests.ts';
 import { withTimeout } from '#io/timers.ts';
 import type { Channel, Notifier, Remote } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
-import { type ChildChecks, connectChild } from '#ipc/child-channel.ts';
+import { type ChildChecks, connectChild, failOnlyTheCall } from '#ipc/child-channel.ts';
 import { watchLiveness } from '#ipc/liveness.ts';
 import type { Holder } from '#protocol/forward.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
@@ -143,7 +143,8 @@ export class ApiServers {
     const server =
       this.#running.find(({ number }) => number === holder?.apiServer) ??
       this.#running[this.#next % this.#running.length];
-    return server?.calls.serveForwarded(request).catch(() => 'lost' as const) ?? 'declined';
+    if (server === undefined || server.channel.isCongested) return 'declined';
+    return server.calls.serveForwarded(request).catch(() => 'lost' as const);
   }
 
   /** Sends validated users to all API servers synchronously. Resolves when all have replied. */
@@ -252,8 +253,9 @@ export class ApiServers {
         }),
       onClose: () => this.#onExit(server),
     });
-    channel.serve(serviceFor(channel, this));
-    channel.serve(createHostService(start.config, this.#options.files));
+    const errorOf = failOnlyTheCall(channel, (err) => log.error({ err }, 'internal error'));
+    channel.serve(serviceFor(channel, this), { errorOf });
+    channel.serve(createHostService(start.config, this.#options.files), { errorOf });
     this.#lastNumber += 1;
     const number = this.#lastNumber;
     const server: ApiServerProcess = {

@@ -36,6 +36,11 @@ const nodeLost = (): BackendRefusal => ({
   applied: 'unknown',
 });
 
+const refusalOfCall = (error: Error): BackendRefusal =>
+  error instanceof CodedError
+    ? { ...refused(error.code, error.message), applied: error.details.applied ?? 'unknown' }
+    : nodeLost();
+
 const timedOut = (applied: BackendRefusal['applied']): BackendRefusal => ({
   kind: 'refused',
   code: 'timeout',
@@ -302,7 +307,7 @@ export class ApiServerBackend implements Backend {
         resolve(reply as NodeReply<Method>);
       };
       try {
-        this.#channel.call(method, request, settle, () => settle(nodeLost()));
+        this.#channel.call(method, request, settle, (error) => settle(refusalOfCall(error)));
       } catch (error) {
         // The request could not be encoded, so no reply will free the slot.
         this.#nodeCalls.take(slot);

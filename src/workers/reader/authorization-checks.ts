@@ -1,28 +1,9 @@
 // Checks the JSON text in which a reader sends authorizations; see authorization-json.ts.
 import { shapeOf } from '#json/message-shape.ts';
-import { messageValuesMax, resultFrameBytesMax } from '#limits.ts';
 import { replySchema } from '#protocol/authorization-schema.ts';
+import { hasFewValues, replacesLittle } from './authorization-json.ts';
 
 const replyShape = shapeOf(replySchema);
-
-/**
- * Whether the text has at most about `messageValuesMax` values. They are counted before parsing:
- * `[{},{},...]` takes many times its length in memory, so a hijacked reader could use it to exhaust
- * the API server's heap.
- */
-const hasFewValues = (json: string): boolean => {
-  if (json.length <= messageValuesMax) return true;
-  let values = 0;
-  let isInString = false;
-  for (let offset = 0; offset < json.length && values <= messageValuesMax; offset += 1) {
-    const character = json[offset];
-    if (character === '\\') offset += 1;
-    else if (character === '"') isInString = !isInString;
-    else if (!isInString && (character === ',' || character === '[' || character === '{'))
-      values += 1;
-  }
-  return values <= messageValuesMax;
-};
 
 const parse = (json: string): unknown => {
   try {
@@ -31,15 +12,6 @@ const parse = (json: string): unknown => {
     return undefined;
   }
 };
-
-/**
- * The total length of the SQL that would run `instead` of the request's texts. Many texts can refer
- * to one result, so a small reply could otherwise expand to a huge command.
- */
-const replacedCharacters = (
-  indexes: readonly number[],
-  distinct: readonly { readonly instead?: string }[],
-): number => indexes.reduce((sum, index) => sum + (distinct[index]?.instead?.length ?? 0), 0);
 
 /** Whether `decodeAuthorizations` gives one well-formed result for each text of the request. */
 export const fitsAuthorizations = (reply: string, textCount: number): boolean => {
@@ -53,5 +25,5 @@ export const fitsAuthorizations = (reply: string, textCount: number): boolean =>
   if (!hasResultForEachText || typeof rest !== 'object') return false;
   const withDistinctResults = Object.assign(rest ?? {}, { authorizations: distinct });
   if (replyShape.faultOf(withDistinctResults) !== undefined) return false;
-  return replacedCharacters(indexes, distinct) <= resultFrameBytesMax;
+  return replacesLittle(indexes.map((index) => distinct[index]));
 };

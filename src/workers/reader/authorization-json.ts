@@ -3,6 +3,8 @@
 // authorize another text than the one that the API server asked about.
 
 import { deserialize, serialize } from 'node:v8';
+import { messageTooLarge } from '#ipc/message-codec.ts';
+import { messageValuesMax, resultFrameBytesMax } from '#limits.ts';
 import type { AuthorizeReply, AuthorizeRequest } from '#protocol/authorization.ts';
 
 /**
@@ -20,6 +22,8 @@ export const decodeAuthorizeRequest: (bytes: Uint8Array) => AuthorizeRequest = d
  * Returns the JSON array `[rest, indexes, distinct]`: the result for text `n` is
  * `distinct[indexes[n]]`, and `rest` has the reply's other fields. Equal results are sent once,
  * because a dump has one for each row, about ten times as large as the row.
+ *
+ * @throws CodedError `result_too_large` if the parent would not accept the reply
  */
 export const encodeAuthorizations = ({ authorizations, ...rest }: AuthorizeReply): string => {
   const distinct = new Map<string, number>();
@@ -29,7 +33,9 @@ export const encodeAuthorizations = ({ authorizations, ...rest }: AuthorizeReply
     return distinct.get(text);
   });
   const distinctTexts = [...distinct.keys()];
-  return `[${JSON.stringify(rest)},[${indexes.join()}],[${distinctTexts.join()}]]`;
+  const json = `[${JSON.stringify(rest)},[${indexes.join()}],[${distinctTexts.join()}]]`;
+  if (!hasFewValues(json) || !replacesLittle(authorizations)) throw messageTooLarge();
+  return json;
 };
 
 /** Reverses `encodeAuthorizations`. The text must have passed `fitsAuthorizations`. */
@@ -41,3 +47,30 @@ export const decodeAuthorizations = (json: string): AuthorizeReply => {
   ];
   return { ...rest, authorizations: indexes.flatMap((index) => distinct[index] ?? []) };
 };
+
+/**
+ * Whether the text has at most about `messageValuesMax` values. They are counted before parsing:
+ * `[{},{},...]` takes many times its length in memory, so a hijacked reader could use it to exhaust
+ * the API server's heap.
+ */
+export const hasFewValues = (json: string): boolean => {
+  if (json.length <= messageValuesMax) return true;
+  let values = 0;
+  let isInString = false;
+  for (let offset = 0; offset < json.length && values <= messageValuesMax; offset += 1) {
+    const character = json[offset];
+    if (character === '\\') offset += 1;
+    else if (character === '"') isInString = !isInString;
+    else if (!isInString && (character === ',' || character === '[' || character === '{'))
+      values += 1;
+  }
+  return values <= messageValuesMax;
+};
+
+/**
+ * Whether the SQL that would run `instead` of the request's texts fits a frame. Many texts can refer
+ * to one result, so a small reply could otherwise expand to a huge command.
+ */
+export const replacesLittle = (results: AuthorizeReply['authorizations']): boolean =>
+  results.reduce((sum, one) => sum + ('instead' in one ? (one.instead?.length ?? 0) : 0), 0) <=
+  resultFrameBytesMax;

@@ -13,6 +13,7 @@ import { Leftovers } from '#io/garbage-collector.ts';
 import { Channel, type IncomingCall } from '#ipc/channel.ts';
 import { pipeToParent } from '#ipc/child.ts';
 import { exitNow } from '#ipc/lifecycle.ts';
+import { isMessageTooLarge } from '#ipc/message-codec.ts';
 import { resultFrameBytesMax } from '#limits.ts';
 import type { ChangesRange } from '#protocol/changes.ts';
 import type { Sql } from '#protocol/command.ts';
@@ -195,8 +196,9 @@ const { open, hashContent, ...jobs } = service;
 channel.serve({ open, hashContent }, { errorOf: toCodedError });
 channel.serve(jobs, {
   schedule: (call) => runner.enqueue(() => mayBatch(call), call.run),
-  // A job that throws ends the process, and the pool replaces it.
   errorOf: (error) => {
+    if (isMessageTooLarge(error)) return error;
+    // Any other error ends the process, and the pool replaces it.
     throw error;
   },
 });

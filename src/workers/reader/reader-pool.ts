@@ -8,6 +8,7 @@
 import type { ReaderRows } from '#db/reader/reply-schemas.ts';
 import type { CodedError } from '#errors.ts';
 import { AdaptiveTimer } from '#io/timers.ts';
+import { isMessageTooLarge } from '#ipc/message-codec.ts';
 import {
   readerProcessesMax,
   readerResidentBytesMax,
@@ -386,18 +387,23 @@ export class ReaderPool {
   }
 
   /**
-   * A reader replies in order, and exits instead of replying with an error. One that does anything
-   * else may be hijacked, and is killed.
+   * A reader replies in order, and with no error except that a reply is too large. One that does
+   * anything else may be hijacked, and is killed.
    */
   #receive(reader: PooledReader, reply: unknown, call: unknown): void {
     const job = reader.jobs[0];
-    if (job === undefined || job.call !== call) {
+    const isTooLarge = isMessageTooLarge(reply);
+    if (job === undefined || (job.call !== call && !isTooLarge)) {
       reader.process.channel.reject('an error, or a reply out of turn');
       return;
     }
     const now = this.#options.now();
     this.#scheduler.recordReply(reader, now);
-    if (reply === 'declined') {
+    if (isTooLarge) {
+      this.#queues.finish(job, refused(reply.code, reply.message));
+      // The lost reply of a read may have named a snapshot, which could then never be closed.
+      if (job.kind !== 'authorize') this.#remove(reader);
+    } else if (reply === 'declined') {
       // A job that has moved or finished meanwhile must not be queued a second time.
       if (job.place === reader) this.#enqueue(job);
     } else if (job.kind === 'authorize' || job.kind === 'changes') {

@@ -16,7 +16,7 @@ declare module 'node-forge' {
 }
 
 /** The tags of RFC 5280, A.2. */
-const tags = { permittedSubtrees: 0, dnsName: 2, ipAddress: 7 };
+const tags = { permittedSubtrees: 0, excludedSubtrees: 1, dnsName: 2, ipAddress: 7 };
 
 const tagged = (tag: number, value: string | forge.asn1.Asn1[]): forge.asn1.Asn1 =>
   asn1.create(asn1.Class.CONTEXT_SPECIFIC, tag, Array.isArray(value), value);
@@ -29,15 +29,34 @@ const subtreeOf = (host: string): forge.asn1.Asn1 => {
 };
 
 /**
- * The extensions of a CA that may certify only these hosts and their subdomains. `hosts` needs both
- * a name and an address, because a type of name that is not listed stays unlimited.
+ * A permitted name includes all names below it, so `app` would permit every site under that
+ * top-level domain. Excluding `.app` leaves only `app` itself. An exclusion always wins, so a name
+ * with a listed host below it gets none. Names below `localhost` never leave the machine.
+ */
+const excludedSuffixesOf = (hosts: readonly string[]): readonly string[] =>
+  hosts
+    .filter((host) => isIP(host) === 0 && host !== 'localhost')
+    .map((host) => `.${host}`)
+    .filter((suffix) => !hosts.some((host) => host.endsWith(suffix)));
+
+const constraintsOf = (hosts: readonly string[]): forge.asn1.Asn1 => {
+  const excluded = excludedSuffixesOf(hosts).map(subtreeOf);
+  return sequenceOf([
+    tagged(tags.permittedSubtrees, hosts.map(subtreeOf)),
+    ...(excluded.length > 0 ? [tagged(tags.excludedSubtrees, excluded)] : []),
+  ]);
+};
+
+/**
+ * The extensions of a CA that may certify only these hosts. `hosts` needs both a name and an
+ * address, because a type of name that is not listed stays unlimited.
  */
 export const constraintExtensions = (hosts: readonly string[]): readonly CertificateExtension[] => [
   {
     name: 'nameConstraints',
     id: '2.5.29.30',
     critical: true,
-    value: sequenceOf([tagged(tags.permittedSubtrees, parseHosts(hosts).map(subtreeOf))]),
+    value: constraintsOf(parseHosts(hosts)),
   },
   // Certificates for code and mail name no host.
   { name: 'extKeyUsage', serverAuth: true, clientAuth: true },
@@ -46,7 +65,12 @@ export const constraintExtensions = (hosts: readonly string[]): readonly Certifi
 /** @throws CodedError `config_invalid` for a host whose certificate every client would refuse */
 export const requirePermitted = (hosts: readonly string[], permitted: readonly string[]): void => {
   const bases = parseHosts(permitted);
-  const outside = hosts.find((host) => !bases.some((base) => `.${host}`.endsWith(`.${base}`)));
+  const excluded = excludedSuffixesOf(bases);
+  const outside = hosts.find(
+    (host) =>
+      excluded.some((suffix) => host.endsWith(suffix)) ||
+      !bases.some((base) => `.${host}`.endsWith(`.${base}`)),
+  );
   if (outside === undefined) return;
   throw new CodedError(
     'config_invalid',

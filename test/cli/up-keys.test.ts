@@ -17,11 +17,11 @@ import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { handshake, listen } from '#test/tls/handshakes.ts';
 import { newPrivateKey } from '#tls/build-certificate.ts';
 
-const prepare = (t: TestContext) => {
+const prepare = (t: TestContext, hosts: string[] = []) => {
   const project = temporaryDirectory(t);
   const root = join(project, 'stockade-data');
   const effects = { ...systemEffects, progress: () => undefined };
-  prepareDirectory({ root, count: 1, portBase: 4001, hashCost: bcryptCostMin, ...effects });
+  prepareDirectory({ root, hosts, count: 1, portBase: 4001, hashCost: bcryptCostMin, ...effects });
   return { project, authority: AuthorityDirectory.open(join(root, 'authority')) };
 };
 
@@ -50,6 +50,22 @@ test('the client CA of up cannot sign for other sites, even after a rotation', a
     code: 'config_invalid',
     message: /cannot certify notlocalhost/,
   });
+});
+
+test('nor for the names below one of its hosts, unless they are listed', async (t) => {
+  const { authority } = prepare(t, ['app', 'db.test', 'a.db.test']);
+  const stolen = { certificate: authority.certificate('client'), key: authority.key('client') };
+  const [key, holder] = [newPrivateKey(), parseHolder('https:localhost')];
+  const request = { cluster: authority.cluster, holder, publicKey: createPublicKey(key) };
+  for (const host of ['app', 'db.test', 'a.db.test', 'example.app', 'example.a.db.test']) {
+    const hosts = ['127.0.0.1', host];
+    const cert = issueCertificate(stolen, { ...request, hosts, nowMs: Date.now() });
+    const { server, port } = await listen({ cert, key });
+    t.after(() => server.close());
+    const { kind } = await handshake(port, { ca: stolen.certificate });
+    assert.equal(kind, host.startsWith('example.') ? 'refused' : 'accepted', host);
+  }
+  assert.throws(() => authority.issueWithKey(holder, { hosts: ['example.app'] }), /cannot certify/);
 });
 
 test('its constraints allow a user with a dot, and a server with only an address', async (t) => {

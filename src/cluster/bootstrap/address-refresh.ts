@@ -2,7 +2,7 @@
 // node exchanges introductions with every discovered address. It accepts a new address only if the
 // node's key and store ID match the cluster record.
 import type { Discovery } from '#cluster/discovery/discovery.ts';
-import type { Members } from '#cluster/membership/members.ts';
+import type { MemberRefusal, Members } from '#cluster/membership/members.ts';
 import { peerPermissions } from '#cluster/peers/peer-permissions.ts';
 import type { Peers } from '#cluster/peers/peers.ts';
 import type { NodeConfig } from '#config/config.ts';
@@ -51,24 +51,24 @@ export class AddressRefresh {
     });
   }
 
-  /** Returns why the node is not a member. For a member, records its address and returns ''. */
+  /** Returns why the node is not a member. For a member, records its address instead. */
   #checkMember(
     { introduction }: Contact,
     authenticated: Pick<AuthenticatedNode, 'name' | 'keyPin'>,
-  ): string {
+  ): MemberRefusal | undefined {
     const { members } = this.#context;
-    const nonMemberReason = members.nonMemberReason({
+    const refusal = members.refusalOf({
       ...authenticated,
       storeId: storeIdFrom(introduction.storeId),
     });
     const isTrusted = peerPermissions.hello.address.includes(members.roleOf(authenticated));
-    if (nonMemberReason === '' && isTrusted) {
+    if (refusal === undefined && isTrusted) {
       members.setAddress(authenticated.name, introduction.peerAddress);
     }
-    return nonMemberReason;
+    return refusal;
   }
 
-  #introduction(nonMemberReason: string): Introduction {
+  #introduction(refusal?: MemberRefusal): Introduction {
     const { config, identity, material, members } = this.#context;
     const { storeId, peerAddress, apiUrl } = ownInitialMember(config, identity, material());
     return {
@@ -83,7 +83,8 @@ export class AddressRefresh {
       commitment: '',
       proposal: '',
       commitRequest: '',
-      nonMemberReason,
+      nonMemberReason: refusal?.reason ?? '',
+      ...(refusal && { nonMemberCode: refusal.code }),
     };
   }
 
@@ -92,7 +93,7 @@ export class AddressRefresh {
     if (this.#hasMissingMember()) {
       this.#context.peers.introductions.refresh();
       const cluster: ClusterId = identity.cluster;
-      const round = await contactAll(discovery, this.#introduction(''), { cluster, material });
+      const round = await contactAll(discovery, this.#introduction(), { cluster, material });
       for (const contact of round.contacts) {
         if (contact.introduction.run !== this.#runId) this.#checkMember(contact, contact);
       }

@@ -60,6 +60,8 @@ const introductionMessage = Type.Object({
   commitRequest: printable,
   /** Sent by members: why the receiver is not a member, or empty if it is. */
   nonMemberReason: printable,
+  /** The `code` of that `MemberRefusal`. Absent before 1.4, and later releases may add codes. */
+  nonMemberCode: Type.Optional(printable),
 });
 
 export type Introduction = Readonly<Omit<Type.Static<typeof introductionMessage>, 'version'>>;

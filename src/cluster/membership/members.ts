@@ -29,6 +29,12 @@ export const removedMessage = (name: NodeName): string =>
 export const recoveredMessage = (name: NodeName): string =>
   `recovered_without: this cluster was recovered without ${name}`;
 
+/** Why a node is not a member. Programs decide by `code`, and `reason` is for people. */
+export interface MemberRefusal {
+  readonly code: 'not_admitted' | 'removed' | 'other_key' | 'other_store';
+  readonly reason: string;
+}
+
 export interface MemberEvents {
   /** The records or the addresses have changed, so connections must be checked again. */
   change: [];
@@ -230,16 +236,17 @@ export class Members extends EventEmitter<MemberEvents> {
   admit(peer: PeerIdentity): Admission {
     const denial = this.denial(peer);
     if (denial !== undefined) return { kind: 'refused', reason: denial };
-    const reason = this.#identityProblem(peer) ?? this.#ruleProblem(peer);
+    const reason = this.#identityProblem(peer)?.reason ?? this.#ruleProblem(peer);
     if (reason !== undefined) return { kind: 'refused', reason };
     if (this.#findRecord(peer.name) !== undefined) this.#admittedStoreIds.set(peer, peer.storeId);
     return { kind: 'admitted' };
   }
 
-  /** Why a node is not a member, or '' if its name, key and store ID match the record. */
-  nonMemberReason(node: Pick<PeerIdentity, 'name' | 'keyPin' | 'storeId'>): string {
-    const unknown = this.#byName.has(node.name) ? '' : `${node.name} is not in the cluster record`;
-    return this.#identityProblem(node) ?? unknown;
+  /** Undefined if a node's name, key and store ID match the record. */
+  refusalOf(node: Pick<PeerIdentity, 'name' | 'keyPin' | 'storeId'>): MemberRefusal | undefined {
+    const problem = this.#identityProblem(node);
+    if (problem !== undefined || this.#byName.has(node.name)) return problem;
+    return { code: 'not_admitted', reason: `${node.name} is not in the cluster record` };
   }
 
   /** A peer that cannot read the committed users would go on serving with outdated ones. */
@@ -256,24 +263,25 @@ export class Members extends EventEmitter<MemberEvents> {
     return `a user has the rule ${rule.option}, which the release on ${peer.name} cannot enforce; upgrade ${peer.name}`;
   }
 
-  #identityProblem(peer: PeerKey & Pick<PeerIdentity, 'storeId'>): string | undefined {
+  #identityProblem(peer: PeerKey & Pick<PeerIdentity, 'storeId'>): MemberRefusal | undefined {
     const { name, keyPin, storeId } = peer;
     const removed = this.#tombstones.some(
       (tombstone) => tombstone.storeId === storeId || tombstone.keyPin === keyPin,
     );
-    if (removed && epochOf(this.#term()) > 0) {
-      return `${recoveredMessage(name)}; to bring the machine back, join again with an empty directory`;
-    }
     if (removed) {
-      return `${removedMessage(name)}; to bring the machine back, join again with an empty directory`;
+      const fact = epochOf(this.#term()) > 0 ? recoveredMessage(name) : removedMessage(name);
+      const reason = `${fact}; to bring the machine back, join again with an empty directory`;
+      return { code: 'removed', reason };
     }
     const record = this.#findRecord(name);
     if (record === undefined) return undefined;
     if (!this.#hasKeyOf(peer, record)) {
-      return `the key of ${name} is not the one the cluster has on record`;
+      const reason = `the key of ${name} is not the one the cluster has on record`;
+      return { code: 'other_key', reason };
     }
     if (record.storeId !== storeId) {
-      return `${name} has a different store ID than in the cluster record; remove it and join again`;
+      const reason = `${name} has a different store ID than in the cluster record; remove it and join again`;
+      return { code: 'other_store', reason };
     }
     return undefined;
   }

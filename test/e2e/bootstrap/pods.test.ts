@@ -31,6 +31,7 @@ test('an empty pod is admitted, and founds no cluster while another pod is silen
   const [voter, replica] = [startPod(0), startPod(1)];
   await voter;
   await waitForLog('has not admitted it yet');
+  await waitForLog('(not_admitted)');
   await eventually('the read replica is admitted', async () => {
     await admitWaitingPods(nodes.data(0), configOf(0).peer, pods);
     return (await membersAt(nodes, 0)).includes('n2');

@@ -16,12 +16,12 @@ import {
   respondToIntroduction,
 } from '#cluster/bootstrap/introduction-exchange.ts';
 import { staticDiscovery } from '#cluster/discovery/discovery.ts';
-import { recoveredMessage, removedMessage } from '#cluster/membership/members.ts';
+import type { MemberRefusal } from '#cluster/membership/members.ts';
 import { report } from '#command-line/process-io.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { readDirectoryIdentity } from '#data-directory/node-files.ts';
 import { openPeerMaterial } from '#data-directory/tls-material.ts';
-import { CodedError, messageOf } from '#errors.ts';
+import { CodedError, toCodedError } from '#errors.ts';
 import type { NodeName } from '#identity/names.ts';
 import { systemEffects } from '#io/effects.ts';
 import { openPeerListener } from '#transport/peer-listener.ts';
@@ -91,11 +91,11 @@ const findObstacle = (
   pods: readonly Pod[],
   { contacts, failures }: IntroductionRound,
 ): string | undefined => {
-  const reasons = contacts
-    .filter(({ introduction }) => introduction.stage === 'member')
-    .map(({ introduction }) => introduction.nonMemberReason);
-  if (reasons.includes('')) return undefined;
-  if (reasons[0] !== undefined) return explainRefusal(self, reasons[0]);
+  const members = contacts
+    .map(({ introduction }) => introduction)
+    .filter(({ stage }) => stage === 'member');
+  if (members.some(({ nonMemberReason }) => nonMemberReason === '')) return undefined;
+  if (members[0] !== undefined) return explainRefusal(self, members[0]);
   const isVoter = pods.some(({ name, readReplica }) => name === self && !readReplica);
   if (!isVoter) return 'no voter with a cluster has answered yet';
   // By name, because a stale DNS record can lead to another pod.
@@ -104,17 +104,23 @@ const findObstacle = (
   return `a pod that has not answered yet may have a cluster: ${failures.join('; ')}`;
 };
 
-const explainRefusal = (self: NodeName, reason: string): string => {
-  if (reason === `${self} is not in the cluster record`) {
-    return "the leader's sidecar has not admitted it yet. If that takes over two minutes, see its log";
-  }
-  const isRemoved = [removedMessage(self), recoveredMessage(self)].some((text) =>
-    reason.startsWith(text),
-  );
-  const problem = isRemoved
-    ? `the Secret ${self}-peer has the key of a removed member`
-    : `the cluster still has a member ${self} with another volume`;
-  return `${problem}. See "A lost volume" in docs/guides/kubernetes.md`;
+const explainRefusal = (
+  self: NodeName,
+  { nonMemberCode, nonMemberReason }: Introduction,
+): string => {
+  const seeGuide = 'See "A lost volume" in docs/guides/kubernetes.md';
+  const otherVolume = `the cluster still has a member ${self} with another volume. ${seeGuide}`;
+  const explanations: Record<MemberRefusal['code'], string> = {
+    not_admitted:
+      "the leader's sidecar has not admitted it yet. If that takes over two minutes, see its log",
+    removed: `the Secret ${self}-peer has the key of a removed member. ${seeGuide}`,
+    other_key: otherVolume,
+    other_store: otherVolume,
+  };
+  const explanation = new Map(Object.entries(explanations)).get(nonMemberCode ?? '');
+  return explanation === undefined
+    ? `a member refuses it: ${nonMemberReason}. ${seeGuide} if that lasts`
+    : `${explanation} (${nonMemberCode})`;
 };
 
 /**
@@ -152,7 +158,8 @@ export const admitWaitingPods = async (
       await withLocalNode(data, (node) => node.admitNode({ member, readReplica }));
       report(`admitted ${name}`);
     } catch (error) {
-      refusals.push(`cannot admit ${name}: ${messageOf(error)}`);
+      const { message, code } = toCodedError(error);
+      refusals.push(`cannot admit ${name}: ${message} (${code})`);
     }
   }
   if (refusals.length > 0) throw new CodedError('not_ready', refusals.join('; '));

@@ -32,6 +32,7 @@ storage:
   accessMode: ReadWriteOnce
 
 # Settings of all nodes, as in node.yaml. For example: { db: { foreignKeys: true } }
+# They go into a ConfigMap. Set one that holds a secret with extraEnv, from a Secret.
 settings: {}
 
 # Entries of the auth file. Each user gets a Secret NAME-USER, with url, ca.crt and token.
@@ -79,6 +80,11 @@ networkPolicy:
 
 service:
   type: ClusterIP
+  # For NodePort and LoadBalancer. With Cluster, clients appear under the addresses of your machines,
+  # so allow_from and the limits for each address cannot tell them apart. Local keeps their addresses.
+  externalTrafficPolicy: Cluster
+  # For LoadBalancer: the CIDR ranges that may connect. By default, anyone.
+  loadBalancerSourceRanges: []
   annotations: {}
 
 # NAME is the release's name, followed by -stockade unless it contains that word.

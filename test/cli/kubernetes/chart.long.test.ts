@@ -66,9 +66,27 @@ test('the chart passes helm lint, and renders no Secret and nothing random', nee
   }
 });
 
+test("a load balancer can keep and limit its clients' addresses", needsHelm, () => {
+  const service = {
+    type: 'LoadBalancer',
+    externalTrafficPolicy: 'Local',
+    loadBalancerSourceRanges: ['10.0.0.0/8', 'fd00::/8'],
+  };
+  const settings = {
+    cdc: { enabled: true, endpoint: 'https://receiver-of-all-changes.example/changes' },
+  };
+  const { all } = render({ service, settings, readReplicas: 1 });
+  const balancers = all.filter(({ spec }) => JSON.stringify(spec ?? {}).includes('LoadBalancer'));
+  assert.partialDeepStrictEqual(balancers, [{ spec: service }, { spec: service }]);
+  assert.doesNotMatch(JSON.stringify(render({}).all), /externalTrafficPolicy/);
+});
+
 test('mistakes in the values are refused, by the schema or by the hook', needsHelm, () => {
   const mistakes: [object, RegExp][] = [
     [{ image: {} }, /image.repository/],
+    [{ service: { loadBalancerSourceRanges: ['10.0.0.0/8'] } }, /needs service.type/],
+    [{ settings: { cdc: { endpoint: 'https://a.example/?token=x' } } }, /STOCKADE_CDC_ENDPOINT/],
+    [{ settings: { 'cdc.endpoint': `https://a.example/hook/${'x'.repeat(24)}` } }, /ConfigMap/],
     [{ voters: 2 }, /voters/],
     [{ replicas: 5 }, /replicas/],
     [{ certificates: { lifetime: '1m' } }, /lifetime/],

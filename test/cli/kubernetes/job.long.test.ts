@@ -156,6 +156,46 @@ test('a dropped user may do nothing, and a rollback makes its token work again',
   assert.equal(findApp(), undefined);
 });
 
+for (const hasRecord of [true, false]) {
+  test(`a job never widens what the operator has narrowed, ${hasRecord ? 'with' : 'without'} a record of its last run`, async () => {
+    const secrets = new MemorySecrets();
+    const run = (users: Release['users']) =>
+      updateUsers({ ...release, users }, secrets, 'CA', Date.now());
+    const stored = () => parseUsers(secrets.text('db-auth', 'auth.json'));
+    const store = (users: readonly object[]) =>
+      secrets.set('db-auth', {
+        ...(hasRecord && secrets.get('db-auth')),
+        'auth.json': JSON.stringify(users),
+      });
+    const users = { app: { perms: ['query', 'execute'] }, old: { perms: ['query'] } };
+    await run(users);
+    const rules = { perms: ['query'], tables: { read: ['item'] }, allow_from: ['10.0.0.0/8'] };
+    const edited = [
+      { username: 'ada', password: null, perms: ['all'] },
+      { ...stored()[1], ...rules },
+    ];
+    store(edited);
+    for (const values of [users, users, { old: users.old }, users]) await run(values);
+    assert.deepEqual(stored(), edited);
+
+    const app = { perms: ['query', 'execute', 'status'], tables: { read: ['item', 'price'] } };
+    await run({ ...users, app });
+    assert.deepEqual(stored()[1], { ...edited[1], ...app, perms: ['query', 'status'] });
+    store(edited);
+    if (hasRecord) await run({ ...users, app });
+    else await assert.rejects(run({ ...users, app }), /different tables for the user app/);
+    assert.deepEqual(stored(), edited);
+
+    secrets.delete('db-old');
+    await secrets.write('db-admin', { password: 'chosen by the operator' });
+    await run(users);
+    assert.deepEqual(
+      stored().map(({ username }) => username),
+      ['ada', 'app', 'admin', 'old'],
+    );
+  });
+}
+
 test('a token is not added to a Secret with another purpose', async () => {
   const credentials = { AWS_SECRET_ACCESS_KEY: 'secret' };
   const secrets = new MemorySecrets([['db-app', credentials]]);

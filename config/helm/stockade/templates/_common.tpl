@@ -33,6 +33,13 @@ labels:
 {{- range $name, $user := .Values.users -}}
 {{- if $user }}{{ $_ := set $users $name $user }}{{ end -}}
 {{- end -}}
+{{- /* A URL can hold a token as its user, in its query, or as a long part of its path. */ -}}
+{{- $settings := .Values.settings | default dict -}}
+{{- range list (get $settings "cdc.endpoint") (get ($settings.cdc | default dict) "endpoint") -}}
+{{- if regexMatch "[?#@]|://[^/]*/.*[^/]{20}" (toString .) -}}
+{{- fail "settings.cdc.endpoint may hold a token, and would be stored in a ConfigMap. Put the URL into a Secret, and set STOCKADE_CDC_ENDPOINT from it with extraEnv: see docs/guides/kubernetes.md." -}}
+{{- end -}}
+{{- end -}}
 {{- $backups := dict -}}
 {{- if .Values.backups.store -}}
 {{- $backups = set (pick .Values.backups "interval" "keepFor" "rebuild") "store" "/etc/stockade/release/store.json" -}}
@@ -46,7 +53,7 @@ labels:
   "certificates" .Values.certificates
   "users" $users
   "tokenLifetime" .Values.tokenLifetime
-  "settings" (.Values.settings | default dict)
+  "settings" $settings
   "backups" $backups) -}}
 {{- end -}}
 

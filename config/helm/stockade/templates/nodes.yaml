@@ -14,6 +14,15 @@ metadata:
   {{- include "stockade.metadata" $ | nindent 2 }}
 spec:
   type: {{ $.Values.service.type }}
+  {{- if ne $.Values.service.type "ClusterIP" }}
+  externalTrafficPolicy: {{ $.Values.service.externalTrafficPolicy | default "Cluster" }}
+  {{- end }}
+  {{- with $.Values.service.loadBalancerSourceRanges }}
+  {{- if ne $.Values.service.type "LoadBalancer" }}
+  {{- fail "service.loadBalancerSourceRanges needs service.type LoadBalancer. For other types, use networkPolicy.clients." }}
+  {{- end }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
   selector: {{ toJson $selector }}
   ports:
     - { name: https, port: 4001, targetPort: https }

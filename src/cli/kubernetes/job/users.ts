@@ -1,5 +1,6 @@
 // Maintains the administrator and the users of the chart's values in the auth file, and a Secret
 // with the credentials of each. Other users in the file are the operator's, and are left alone.
+// A user that the operator has removed from the file stays removed.
 import { hash, randomBytes } from 'node:crypto';
 import { lenientRules, parseAuthFile } from '#auth/auth-file.ts';
 import type { UserEntry } from '#auth/auth-file-schema.ts';
@@ -7,13 +8,18 @@ import { hashPassword } from '#auth/hash-password.ts';
 import { adminName } from '#cli/initial-files.ts';
 import { type Release, urlOf } from '#cli/kubernetes/release.ts';
 import { formatUsers, parseUsers } from '#cli/users/auth-file-edit.ts';
+import { report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { parseDurationMs } from '#text/duration.ts';
 import type { Secrets, SecretTexts } from './kubernetes-api.ts';
 import { isChartToken, renewTokens } from './tokens.ts';
+import { mergeRights, permissionsOf, type Rights } from './user-rights.ts';
 
 /** 144 bits. */
 const passwordBytes = 18;
+
+/** Beside the auth file: the value `users` of the last run. See user-rights.ts. */
+const appliedKey = 'applied-users.json';
 
 /** A user's entry in the auth file, and the credentials for its Secret. */
 interface Account {
@@ -29,7 +35,7 @@ const hasValidChartToken = ({ tokens = [] }: UserEntry, nowMs: number): boolean 
 /**
  * @param ca what clients must trust, as PEM
  * @throws CodedError `auth_file_invalid`, or `safety_check` if a user or a Secret of the same name
- *   is not the chart's
+ *   is not the chart's, or as `mergeRights`
  */
 export const updateUsers = async (
   release: Release,
@@ -38,7 +44,9 @@ export const updateUsers = async (
   nowMs: number,
 ): Promise<void> => {
   const secretOf = (suffix: string): string => `${release.name}-${suffix}`;
-  const text = (await secrets.read(secretOf('auth')))?.['auth.json'];
+  const { 'auth.json': text, [appliedKey]: appliedText } =
+    (await secrets.read(secretOf('auth'))) ?? {};
+  const applied = new Map(Object.entries<Rights>(JSON.parse(appliedText ?? '{}')));
   if (text !== undefined) parseAuthFile(text, lenientRules);
   const users = new Map(parseUsers(text ?? '[]').map((user) => [user.username, user]));
 
@@ -49,21 +57,43 @@ export const updateUsers = async (
     admin = { password: randomBytes(passwordBytes).toString('base64url') };
     await secrets.write(secretOf(adminName), admin);
   }
-  if (admin !== undefined) accounts.push(adminAccount(users.get(adminName), admin));
+  const isMissing = (name: string): boolean => text !== undefined && !users.has(name);
+  if (admin !== undefined && (!isMissing(adminName) || hasNewPassword(admin)))
+    accounts.push(adminAccount(users.get(adminName), admin));
   for (const name of Object.keys(release.users)) {
     const texts = await secrets.read(secretOf(name));
-    accounts.push(tokenAccount(release, name, users.get(name), texts, nowMs));
+    const wasCreated =
+      texts?.['username'] === name && (appliedText === undefined || applied.has(name));
+    if (wasCreated && isMissing(name))
+      report(
+        `${name} was removed from the auth file; to create it again, delete the Secret ${secretOf(name)}`,
+      );
+    else
+      accounts.push(
+        tokenAccount(
+          release,
+          name,
+          { old: users.get(name), secret: texts, applied: applied.get(name) },
+          nowMs,
+        ),
+      );
   }
 
+  const nextApplied = { ...release.users };
   for (const [name, user] of users) {
     if (!hasChartToken(user) || Object.hasOwn(release.users, name)) continue;
     // The values no longer have this user. It loses its permissions but keeps its tokens until they
     // expire, or applications would stay locked out after the rollback of a mistaken upgrade.
-    if (hasValidChartToken(user, nowMs)) users.set(name, { ...user, perms: [] });
-    else users.delete(name);
+    if (hasValidChartToken(user, nowMs)) {
+      users.set(name, { ...user, perms: [] });
+      nextApplied[name] = withoutPermissionsOf(user, applied.get(name) ?? {});
+    } else users.delete(name);
   }
   for (const { user } of accounts) users.set(user.username, user);
-  await secrets.write(secretOf('auth'), { 'auth.json': formatUsers([...users.values()]) });
+  await secrets.write(secretOf('auth'), {
+    'auth.json': formatUsers([...users.values()]),
+    [appliedKey]: JSON.stringify(nextApplied),
+  });
   for (const {
     user: { username },
     texts,
@@ -77,23 +107,41 @@ export const updateUsers = async (
   }
 };
 
+/** If a dropped user returns, these count as new, unlike those that the operator has revoked. */
+const withoutPermissionsOf = (user: UserEntry, applied: Rights): Rights => ({
+  ...applied,
+  perms: permissionsOf(applied).filter((name) => !permissionsOf(user).includes(name)),
+});
+
+/** A Secret that was made from a file usually ends with a line break. */
+const passwordOf = (secret: SecretTexts): string =>
+  (secret['password'] ?? '').replace(/\r?\n$/, '');
+
+const hasNewPassword = (secret: SecretTexts): boolean =>
+  secret['applied'] !== hash('sha256', passwordOf(secret));
+
 /** Applies each password of the Secret once, so that one set in the auth file is never undone. */
 const adminAccount = (old: UserEntry | undefined, secret: SecretTexts): Account => {
-  // A Secret that was made from a file usually ends with a line break.
-  const password = (secret['password'] ?? '').replace(/\r?\n$/, '');
+  const password = passwordOf(secret);
   const texts = { applied: hash('sha256', password) };
-  if (old !== undefined && secret['applied'] === texts.applied) return { user: old, texts };
+  if (old !== undefined && !hasNewPassword(secret)) return { user: old, texts };
   return {
     user: { username: adminName, perms: ['all'], ...old, password: hashPassword(password) },
     texts,
   };
 };
 
+/** What earlier runs and the operator have left of a user. */
+interface StoredUser {
+  readonly old: UserEntry | undefined;
+  readonly secret: SecretTexts | undefined;
+  readonly applied: Rights | undefined;
+}
+
 const tokenAccount = (
   release: Release,
   username: string,
-  old: UserEntry | undefined,
-  secret: SecretTexts | undefined,
+  { old, secret, applied }: StoredUser,
   nowMs: number,
 ): Account => {
   if (old !== undefined && !hasChartToken(old) && secret === undefined) {
@@ -111,9 +159,11 @@ const tokenAccount = (
     parseDurationMs(release.tokenLifetime) ?? 0,
     nowMs,
   );
-  const password = old?.password ?? null;
+  const { username: _name, tokens: _tokens, password = null, ...current } = old ?? {};
+  const wanted = release.users[username] ?? {};
+  const rights = old === undefined ? wanted : mergeRights(username, { wanted, current, applied });
   return {
-    user: { username, password, perms: [], ...release.users[username], tokens: entries },
+    user: { username, password, perms: [], ...rights, tokens: entries },
     texts,
   };
 };

@@ -8,9 +8,10 @@ import { resolveDataDirectory } from '#cli/cluster/node-directory.ts';
 import { inform } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { readNodeConfig } from './node-config.ts';
+import type { Target } from './cluster/node-directory.ts';
+import { readTargetConfig } from './node-config.ts';
 import { jsonOption } from './options.ts';
-import { findTarget, type Target, targetCommand } from './target.ts';
+import { findTarget, targetCommand } from './target.ts';
 
 const parseExpectedHead = (text: string): ChainHead => {
   const [, sequence, hash] = /^(\d{1,15}):([0-9a-f]{64})$/.exec(text) ?? [];
@@ -61,10 +62,10 @@ const verify = (path: string, options: { expect?: ChainHead; json?: true }): voi
   }
 };
 
-const auditLogOf = ({ configFile, nodes }: Target): string =>
-  configFile === undefined
-    ? join(resolveDataDirectory(nodes[0]), 'audit', 'audit.log')
-    : readNodeConfig(configFile).audit.file;
+const auditLogOf = (target: Target): string =>
+  target.configFile === undefined
+    ? join(resolveDataDirectory(target.nodes[0]), 'audit', 'audit.log')
+    : readTargetConfig(target).audit.file;
 
 const verifyCommand = targetCommand('verify')
   .description('verify that the audit log has not been modified')

@@ -24,9 +24,9 @@ import { builtInAuthorityOf } from '#tls/certificate.ts';
 import { findAdmissionPaths } from './admission/admit-command.ts';
 import { hostsOption } from './admission/certified-hosts.ts';
 import { withLocalNode } from './cluster/admin-client.ts';
-import { readNodeConfig } from './node-config.ts';
+import { readTargetConfig } from './node-config.ts';
 import { parseNodeName } from './options.ts';
-import { configFileOf, findTarget, targetCommand } from './target.ts';
+import { findTarget, targetCommand } from './target.ts';
 import { copyTrustFiles } from './up/trust-files.ts';
 
 /** A command that uses the CA keys and the local voter. */
@@ -109,7 +109,7 @@ const trustCa = targetCommand('trust-ca')
   .description('make this node trust a new CA, after the old one has expired or its keys were lost')
   .argument('<FILE...>', 'peer-ca.crt and client-ca.crt from the authority directory')
   .action((files, options) => {
-    const config = readNodeConfig(configFileOf(findTarget(options)));
+    const config = readTargetConfig(findTarget(options));
     const { cluster } = readDirectoryIdentity(config.node.data, systemFiles);
     for (const ca of files.flatMap((file) =>
       parseCertificates(readPublicText(file, systemFiles)),

@@ -23,13 +23,8 @@ import {
 import { finishRewrite } from '#server/recovery/rewrite-log.ts';
 import { openStoppedNode, type StoppedNode } from '#server/recovery/stopped-node.ts';
 import { formatTable } from '#text/table.ts';
-import {
-  dataDirectoriesOf,
-  findTarget,
-  type Target,
-  type TargetOptions,
-  targetCommand,
-} from './target.ts';
+import type { Target } from './cluster/node-directory.ts';
+import { dataDirectoriesOf, findTarget, type TargetOptions, targetCommand } from './target.ts';
 
 /** The nodes that the arguments and the options name, or else the default. */
 const findTargets = (paths: readonly string[], options: TargetOptions): readonly Target[] => {

@@ -8,8 +8,9 @@ import { systemFiles } from '#io/file-system.ts';
 import { pollUntil } from '#io/timers.ts';
 import { requireSafeEnvironment } from '#server/environment.ts';
 import { enlargeThreadPool } from '#server/thread-pool.ts';
-import { addSettingOptions, readNodeConfig } from './node-config.ts';
-import { configFileOf, findTarget, targetCommand } from './target.ts';
+import { configFileOf } from './cluster/node-directory.ts';
+import { addSettingOptions, readTargetConfig } from './node-config.ts';
+import { findTarget, targetCommand } from './target.ts';
 
 const ownerOnlyUmask = 0o077;
 const configWaitMs = 120_000;
@@ -30,10 +31,11 @@ export const runCommand = targetCommand('run')
     process.on('SIGHUP', () => {});
     // Imported here so that other commands do not load the server.
     const { runNode } = await import('./run-node.ts');
-    const path = configFileOf(findTarget(options));
+    const target = findTarget(options);
+    const path = configFileOf(target);
     if (options.awaitConfig)
       await pollUntil(() => systemFiles.status(path) !== undefined, configWaitMs, systemClock);
-    const config = readNodeConfig(path, options, options.nodesOnMachine);
+    const config = readTargetConfig(target, options, options.nodesOnMachine);
     await runNode(config, options.supervised === true);
   });
 addSettingOptions(runCommand);

@@ -4,12 +4,13 @@
 // Health checks run these functions often, so the configuration is parsed only where it is needed.
 
 import { basename, dirname, join, resolve } from 'node:path';
-import { Command, Option } from '@commander-js/extra-typings';
+import { Command, type CommandUnknownOpts, Option } from '@commander-js/extra-typings';
 import { processEnvironment, targetVariable } from '#config/process-environment.ts';
 import { CodedError } from '#errors.ts';
 import { followLink, systemErrorCode, systemFiles } from '#io/file-system.ts';
 import { type AdminClient, chooseLocalNode, withLocalNode } from './cluster/admin-client.ts';
-import { nodeDirectory, resolveDataDirectory } from './cluster/node-directory.ts';
+import { nodeDirectory, resolveDataDirectory, type Target } from './cluster/node-directory.ts';
+import { requirePrivateDirectory } from './found-directory.ts';
 
 /** Where `init` and `join` create a node, and where `up` creates a cluster. */
 export const defaultDirectories = { node: './stockade', up: './stockade-data' } as const;
@@ -18,18 +19,6 @@ export const defaultDirectories = { node: './stockade', up: './stockade-data' } 
 export type TargetOptions = {
   readonly [Name in 'data' | 'config' | 'server']?: string | undefined;
 };
-
-/** Absolute paths, which need not exist. */
-export interface Target {
-  /** The directory that was named, or that of the named file. */
-  readonly root: string;
-  /** The node's directory, or for a cluster of `up` those of all its nodes. */
-  readonly nodes: readonly [string, ...string[]];
-  /** Has the auth file and the CA keys: `root`, or for a node of `up` its parent. */
-  readonly shared: string;
-  /** Set if the node's paths come from this file, rather than from the layout of its directory. */
-  readonly configFile?: string;
-}
 
 /** A command that acts on an existing node. Only one that uses the HTTPS API takes a URL. */
 export const targetCommand = (name: string, reach: 'local' | 'https' = 'local') => {
@@ -76,14 +65,39 @@ export const namedTarget = ({ data, config, server }: TargetOptions): string | u
   return first ?? (processEnvironment()[targetVariable] || undefined);
 };
 
-/** @throws CodedError `usage` for a URL, or for options that disagree */
+/** @throws CodedError `usage` for a URL or for options that disagree, or as `foundTarget` */
 export const findTarget = (options: TargetOptions): Target => {
   const { node, up } = defaultDirectories;
-  const named = namedTarget(options) ?? [node, up].find(holdsNode) ?? node;
+  const named = namedTarget(options);
+  if (named === undefined) return foundTarget([node, up].find(holdsNode) ?? node);
   const path = resolve(requirePath(named));
   if (basename(path) === 'cluster.json') return targetIn(dirname(path));
   const isFile = !isDirectory(path) && (options.config !== undefined || isPresent(path));
   return isFile ? { ...targetIn(dirname(path)), configFile: path } : targetIn(path);
+};
+
+/** The target in a default directory. @throws CodedError `safety_check` unless that is private */
+export const foundTarget = (directory: string): Target => {
+  const path = resolve(directory);
+  const target = targetIn(path);
+  if (holdsNode(path) || has(path, 'cluster.json')) requirePrivateDirectory(path);
+  if (target.shared !== target.root) requirePrivateDirectory(target.shared);
+  return { ...target, isFound: true };
+};
+
+/**
+ * For a command with `newDirectoryOption` that goes on with what is in its directory.
+ * @throws CodedError `safety_check` if that was not named, and cannot be trusted
+ */
+export const checkResumedDirectory = async (
+  command: CommandUnknownOpts,
+  directory: string,
+): Promise<void> => {
+  if (command.getOptionValueSource('data') !== 'default' || namedTarget({}) !== undefined) return;
+  const target = foundTarget(directory);
+  const { requireHarmlessConfig } = await import('./node-config.ts');
+  for (const { config } of target.nodes.map(nodeDirectory))
+    if (isPresent(config)) requireHarmlessConfig(target.shared, config);
 };
 
 const targetIn = (path: string): Target => {
@@ -120,15 +134,11 @@ const isDirectory = (path: string): boolean => kindOf(path) === 'directory';
 const isPresent = (path: string): boolean => !['missing', 'inaccessible'].includes(kindOf(path));
 const has = (directory: string, name: string): boolean => isPresent(join(directory, name));
 
-/** The configuration file of the target, or of its first node. */
-export const configFileOf = ({ configFile, nodes }: Target): string =>
-  configFile ?? nodeDirectory(nodes[0]).config;
-
 /** The data directory of each node of the target. @throws CodedError `config_invalid` */
 export const dataDirectoriesOf = async (target: Target): Promise<readonly string[]> => {
   if (target.configFile === undefined) return target.nodes.map(resolveDataDirectory);
-  const { readNodeConfig } = await import('./node-config.ts');
-  return [readNodeConfig(target.configFile).node.data];
+  const { readTargetConfig } = await import('./node-config.ts');
+  return [readTargetConfig(target).node.data];
 };
 
 /** The data directory of the target. Of several nodes, one stands for all. */

@@ -98,7 +98,8 @@ const checkValue = (key: string, text: string): void => {
   throw invalidValue(key, text, describeSchema(schema) + units);
 };
 
-const fileValues = (path: string, text: string): [string, string][] => {
+/** The settings in a file as it has them, by dotted key. @throws CodedError `config_invalid` */
+export const fileValues = (path: string, text: string): [string, string][] => {
   let document: unknown;
   try {
     document = parseYaml(text);

@@ -26,7 +26,7 @@ import {
   writevSync,
 } from 'node:fs';
 import { constants as systemConstants } from 'node:os';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 
 /** The default file mode: owner only. */
 export const privateFileMode = 0o600;
@@ -266,6 +266,15 @@ export const followLink = (path: string): string => {
   } catch {
     // The caller reports a missing or inaccessible directory when it uses the path.
     return path;
+  }
+};
+
+/** An absolute path without symbolic links. Its last parts need not exist. */
+export const resolveLinks = (path: string): string => {
+  try {
+    return realpathSync.native(path);
+  } catch {
+    return join(resolveLinks(dirname(path)), basename(path));
   }
 };
 

@@ -5,7 +5,8 @@ import { resolve } from 'node:path';
 import { InvalidArgumentError } from '@commander-js/extra-typings';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
-import { readNodeConfig } from '#cli/node-config.ts';
+import { requireInside } from '#cli/found-directory.ts';
+import { readTargetConfig } from '#cli/node-config.ts';
 import { parseNodeName } from '#cli/options.ts';
 import {
   dataDirectoryOf,
@@ -108,9 +109,11 @@ export const findAdmissionPaths = async (options: TargetOptions): Promise<Admiss
       hint: "Name the directory of this machine's node with --data DIR.",
     });
   }
-  const configured = configFile === undefined ? undefined : readNodeConfig(configFile).ca.directory;
+  const configured = configFile === undefined ? undefined : readTargetConfig(target).ca.directory;
+  const authority = configured ?? nodeDirectory(shared).authority;
+  if (target.isFound) requireInside(shared, 'CA directory', authority);
   return {
     data: await dataDirectoryOf(target),
-    authority: configured ?? nodeDirectory(shared).authority,
+    authority,
   };
 };

@@ -6,7 +6,7 @@ import { connect } from 'node:net';
 import { resolve } from 'node:path';
 import { Command } from '@commander-js/extra-typings';
 import { httpPortOption, parseNodeName, peerPortOption } from '#cli/options.ts';
-import { newDirectoryOption, requirePath } from '#cli/target.ts';
+import { checkResumedDirectory, newDirectoryOption, requirePath } from '#cli/target.ts';
 import { type JoinResult, joinCluster } from '#cluster/join/join-client.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
 import { type JoinToken, parseJoinToken, requireUnexpired } from '#cluster/join/token.ts';
@@ -65,6 +65,7 @@ export const joinCommand = new Command('join')
   .addHelpText('after', '\nExample: stockade join - < token.txt')
   .action(async (argument, options, command) => {
     const root = followLink(resolve(requirePath(options.data)));
+    await checkResumedDirectory(command, options.data);
     if (options.prepare !== undefined) {
       const cluster = options.cluster ?? command.error('--cluster is missing');
       const host = options.advertise ?? command.error('--advertise is missing');

@@ -6,9 +6,9 @@ import { describeStore } from '#backup/store/backup-store.ts';
 import { type Catalog, type Run, readCatalog } from '#backup/store/catalog.ts';
 import { shortClusterId } from '#backup/store/object-names.ts';
 import { withStore } from '#backup/store/open-store.ts';
-import { readNodeConfig } from '#cli/node-config.ts';
+import { configFileOf, type Target } from '#cli/cluster/node-directory.ts';
+import { readTargetConfig } from '#cli/node-config.ts';
 import { quotePath } from '#cli/quote-path.ts';
-import { configFileOf, type Target } from '#cli/target.ts';
 import { print, report } from '#command-line/process-io.ts';
 import { CodedError, describeFailure } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -46,9 +46,10 @@ export const compareWithStore = async (
 };
 
 const configuredStore = (targets: readonly Target[]): StoreFiles => {
-  for (const config of targets.map(configFileOf)) {
+  for (const target of targets) {
+    const config = configFileOf(target);
     if (systemFiles.status(config) === undefined) continue;
-    const { backup, db } = readNodeConfig(config);
+    const { backup, db } = readTargetConfig(target);
     const { store } = backup.auto;
     if (store !== undefined) return { store, ...(db.extensions.length > 0 && { config }) };
   }

@@ -77,7 +77,7 @@ export const restoreCommand = clientCommand('restore')
     const server = usesOwnStore
       ? (namedTarget(options) ?? findTarget({}).root)
       : (findServer({ data, server: named }) ?? config);
-    const node = usesOwnStore ? { data: server } : { config: config ?? data };
+    const node = usesOwnStore ? { data: namedTarget(options) } : { config: config ?? data };
     if (file === undefined || config !== undefined) useExtensionsOf({ ...node, store });
     const origin =
       file === undefined ? { store: findStore({ ...node, store, identity }), target } : undefined;
@@ -99,7 +99,9 @@ export const restoreCommand = clientCommand('restore')
         },
       );
     }
-    return withClient({ ...credentials, server }, async (client) => {
+    // A directory that was found is found again, because naming it would make it trusted.
+    const isFound = namedTarget({ data, server: named }) === undefined && server !== config;
+    return withClient({ ...credentials, server: isFound ? undefined : server }, async (client) => {
       const load = (path: string) => loadFile(client, path);
       if (origin !== undefined) return restoreFrom(origin, load, 'loaded');
       invariant(file !== undefined, 'a restore has a file or an origin');

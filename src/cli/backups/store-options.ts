@@ -4,8 +4,9 @@ import { resolve } from 'node:path';
 import { InvalidArgumentError, Option } from '@commander-js/extra-typings';
 import type { StoreSettings } from '#backup/store/backup-store.ts';
 import { readStoreSettings } from '#backup/store/open-store.ts';
-import { readNodeConfig } from '#cli/node-config.ts';
-import { configFileOf, findTarget, type TargetOptions } from '#cli/target.ts';
+import { configFileOf } from '#cli/cluster/node-directory.ts';
+import { readTargetConfig } from '#cli/node-config.ts';
+import { findTarget, type TargetOptions } from '#cli/target.ts';
 import { integerIn } from '#command-line/parsers.ts';
 import { applyConfinement } from '#confinement/protections.ts';
 import { CodedError } from '#errors.ts';
@@ -41,7 +42,7 @@ export const useExtensionsOf = (options: StoreOptions): void => {
   // With --store alone, the command may run on a machine that has no node.
   const isNamed = (options.data ?? options.config ?? options.server) !== undefined;
   if (options.store !== undefined && !isNamed) return;
-  const { db, node } = readTargetConfig(options);
+  const { db, node } = readConfig(options);
   useExtensions(db.extensions);
   applyConfinement(node.confinement, []);
 };
@@ -60,7 +61,7 @@ export const parseMoment = (text: string): number => {
  * @throws CodedError `config_invalid`, or `usage` if there is no store
  */
 export const findStore = (options: StoreOptions): StoreSettings => {
-  const { store = readTargetConfig(options).backup.auto.store, identity } = options;
+  const { store = readConfig(options).backup.auto.store, identity } = options;
   if (store === undefined) throw noStoreError('the node has no backup.auto.store');
   const path = followLink(resolve(store));
   const settings: StoreSettings =
@@ -70,11 +71,12 @@ export const findStore = (options: StoreOptions): StoreSettings => {
   return { ...settings, ...(identity !== undefined && { identityFile: resolve(identity) }) };
 };
 
-const readTargetConfig = (options: StoreOptions) => {
-  const path = configFileOf(findTarget(options));
+const readConfig = (options: StoreOptions) => {
+  const target = findTarget(options);
+  const path = configFileOf(target);
   if (options.store === undefined && systemFiles.status(path) === undefined)
     throw noStoreError(`there is no ${path}`);
-  return readNodeConfig(path);
+  return readTargetConfig(target);
 };
 
 const noStoreError = (reason: string): CodedError =>

@@ -3,9 +3,10 @@
 
 import { isIP } from 'node:net';
 import { anonymousName, type FileUser } from '#auth/auth-file.ts';
-import { addSettingOptions, readNodeConfig } from '#cli/node-config.ts';
+import { configFileOf } from '#cli/cluster/node-directory.ts';
+import { addSettingOptions, readTargetConfig } from '#cli/node-config.ts';
 import { jsonOption } from '#cli/options.ts';
-import { configFileOf, findTarget, targetCommand } from '#cli/target.ts';
+import { findTarget, targetCommand } from '#cli/target.ts';
 import { tryListen } from '#cli/up/layout.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
 import { report } from '#command-line/process-io.ts';
@@ -24,8 +25,9 @@ export const checkCommand = targetCommand('check')
   .addOption(jsonOption)
   .addHelpText('after', '\nExample: stockade check --config /var/lib/stockade/node/node.yaml')
   .action(async (options) => {
-    const path = configFileOf(findTarget(options));
-    const config = readNodeConfig(path, options);
+    const target = findTarget(options);
+    const path = configFileOf(target);
+    const config = readTargetConfig(target, options);
     if (!options.json && (config.backup.auto.store ?? config.restore.auto.store) !== undefined) {
       report('trying the store');
     }

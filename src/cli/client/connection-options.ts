@@ -4,10 +4,12 @@
 import { join, resolve } from 'node:path';
 import * as Type from 'typebox';
 import { chooseLocalNode } from '#cli/cluster/admin-client.ts';
-import { nodeDirectory } from '#cli/cluster/node-directory.ts';
+import { nodeDirectory, type Target } from '#cli/cluster/node-directory.ts';
+import { requireInside } from '#cli/found-directory.ts';
 import {
   defaultDirectories,
   findTarget,
+  foundTarget,
   isUrl,
   namedTarget,
   type TargetOptions,
@@ -118,14 +120,24 @@ const localClusterAdmin = (path: string, url: string) => {
   return file?.nodes.some((node) => node.url === url) ? file.admin : { user: '', passwordFile: '' };
 };
 
-const resolveTarget = async (named: string | undefined): Promise<ServerDefaults> => {
-  if (named === undefined) {
+const resolveTarget = async (options: TargetOptions): Promise<ServerDefaults> => {
+  const server = findServer(options);
+  if (server === undefined) {
     throw new CodedError('usage', 'no server was specified, and none was found in this directory', {
       hint: 'Give --data DIR, or --server https://host:port --ca FILE --user NAME, or run stockade up.',
     });
   }
-  if (isUrl(named)) return { url: named, ca: undefined, user: '', passwordFile: '' };
-  const { root, configFile } = findTarget({ data: named });
+  if (isUrl(server)) return { url: server, ca: undefined, user: '', passwordFile: '' };
+  if (namedTarget(options) !== undefined) return readTarget(server, findTarget({ data: server }));
+  const target = foundTarget(server);
+  const defaults = await readTarget(server, target);
+  // The directory also chooses the server that gets the content of this file.
+  if (defaults.passwordFile !== '')
+    requireInside(target.shared, 'password file', defaults.passwordFile);
+  return defaults;
+};
+
+const readTarget = async (named: string, { root, configFile }: Target): Promise<ServerDefaults> => {
   if (configFile?.endsWith('.json')) return readClusterFile(configFile);
   if (configFile !== undefined) return readNodeDirectory(root, configFile);
   if (exists(join(root, 'cluster.json'))) return readClusterFile(join(root, 'cluster.json'));
@@ -190,9 +202,9 @@ const credentialsHintOf = (
   return `The password is the one in ${passwordFile}: if ${user} has a new one, write it there, or give --user and --password-file.`;
 };
 
-/** @throws CodedError `usage`, `file_permissions` */
+/** @throws CodedError `usage`, `file_permissions`, `safety_check` */
 export const resolveConnection = async (options: ConnectionOptions): Promise<ServerConnection> => {
-  const defaults = await resolveTarget(findServer(options));
+  const defaults = await resolveTarget(options);
   const url = new URL(defaults.url);
   const loopback = ['127.0.0.1', 'localhost', '[::1]'].includes(url.hostname);
   if (url.protocol !== 'https:' && !loopback) {

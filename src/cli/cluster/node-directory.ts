@@ -29,3 +29,21 @@ export const resolveDataDirectory = (path: string): string => {
     return data;
   }
 };
+
+/** What a command acts on (target.ts), as absolute paths, which need not exist. */
+export interface Target {
+  /** The directory that was named, or that of the named file. */
+  readonly root: string;
+  /** The node's directory, or for a cluster of `up` those of all its nodes. */
+  readonly nodes: readonly [string, ...string[]];
+  /** Has the auth file and the CA keys: `root`, or for a node of `up` its parent. */
+  readonly shared: string;
+  /** Set if the node's paths come from this file, rather than from the layout of its directory. */
+  readonly configFile?: string;
+  /** No option or variable named it, so it is trusted less. See found-directory.ts. */
+  readonly isFound?: true;
+}
+
+/** The configuration file of the target, or of its first node. */
+export const configFileOf = ({ configFile, nodes }: Target): string =>
+  configFile ?? nodeDirectory(nodes[0]).config;

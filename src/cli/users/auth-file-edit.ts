@@ -10,13 +10,14 @@ import {
 } from '#auth/auth-file.ts';
 import type { UserEntry } from '#auth/auth-file-schema.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
-import { readNodeConfig } from '#cli/node-config.ts';
+import { requireInside } from '#cli/found-directory.ts';
+import { readTargetConfig } from '#cli/node-config.ts';
 import { findTarget, type TargetOptions, targetCommand } from '#cli/target.ts';
 import { closestName } from '#config/spelling.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
-import { followLink } from '#io/file-system.ts';
+import { followLink, systemErrorCode } from '#io/file-system.ts';
 import { writeFileAtomically, writeNewFile } from '#io/write-file-atomically.ts';
 
 export const authFileOption = new Option('--file <FILE>', 'the auth file');
@@ -32,16 +33,17 @@ export const resolveAuthFile = (
 ): { readonly path: string; readonly rules: AuthFileRules | undefined; readonly data?: string } => {
   if (options.file !== undefined) return { path: resolve(options.file), rules: undefined };
   // Before 1.3, these commands took both options, and --config won.
-  const { root, shared, configFile } = findTarget(
-    options.config === undefined ? options : { config: options.config },
-  );
+  const target = findTarget(options.config === undefined ? options : { config: options.config });
+  const { root, shared, configFile } = target;
   if (configFile === undefined) {
     // A node that joined a cluster of `up` has an auth file of its own.
     const { auth } = nodeDirectory(root);
     const isOwn = root === shared || systemEffects.files.status(auth) !== undefined;
-    return { path: isOwn ? auth : nodeDirectory(shared).auth, rules: undefined };
+    const path = isOwn ? auth : nodeDirectory(shared).auth;
+    if (target.isFound) requireInside(shared, 'auth file', path);
+    return { path, rules: undefined };
   }
-  const config = readNodeConfig(configFile);
+  const config = readTargetConfig(target);
   return { path: config.auth.file, data: config.node.data, rules: authFileRulesOf(config) };
 };
 
@@ -87,12 +89,24 @@ export const editUsers = (
     const after = formatUsers(change(parseUsers(before)));
     if (readAuthFile(path) !== before) continue;
     // Replacing a link would leave the old users in the file that a node may read.
-    writeFileAtomically({ path: followLink(path), content: Buffer.from(after) }, systemEffects);
+    replaceAuthFile(followLink(path), after);
     return;
   }
   throw new CodedError('storage_failed', `${path} keeps being modified`, {
     hint: 'Stop the other program that writes it and try again. Nothing was changed.',
   });
+};
+
+const replaceAuthFile = (path: string, content: string): void => {
+  try {
+    writeFileAtomically({ path, content }, systemEffects);
+  } catch (cause) {
+    if (systemErrorCode(cause) !== 'EROFS') throw cause;
+    throw new CodedError('file_permissions', `${path} is on a read-only file system`, {
+      hint: "In a pod of the Helm chart, it comes from the Secret NAME-auth. Change the chart's value `users`, or edit a copy with --file and put it into that Secret: see docs/guides/kubernetes.md.",
+      cause,
+    });
+  }
 };
 
 /** A missing auth file is created only for an administrator, and only in an existing directory. */

@@ -1,6 +1,6 @@
 // Every command finds its node in the same ways: by default, by a variable, or by an option.
 import assert from 'node:assert/strict';
-import { mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { readNodeConfig } from '#cli/node-config.ts';
@@ -86,6 +86,7 @@ test("restore with another node's --config leaves the default cluster alone", as
 
 test('the earlier default of each command still wins, unless the variable is set', async () => {
   mkdirSync(join(project, 'stockade', 'data'), { recursive: true });
+  chmodSync(join(project, 'stockade'), 0o700);
   writeFileSync(join(project, 'stockade', 'node.yaml'), '');
   assert.match((await stockade(['status'], project)).stderr, /stockade\/data is not running/);
   await succeed(['shell', 'SELECT 1'], project);

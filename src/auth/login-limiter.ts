@@ -25,6 +25,8 @@ export interface Connection {
   readonly destroyed: boolean;
   /** The client has closed its sending side, which usually means that it has left. */
   readonly readableEnded?: boolean;
+  once?(event: 'close', listener: () => void): unknown;
+  off?(event: 'close', listener: () => void): unknown;
 }
 
 export interface Attempt {
@@ -48,8 +50,8 @@ interface Failures {
 
 interface Waiter {
   readonly attempt: Attempt;
+  /** Also takes the waiter out of its queue. */
   readonly resolve: (turn: Turn) => void;
-  readonly timeout: NodeJS.Timeout;
 }
 
 const keyOf = ({ source, user }: Attempt): string => `${source} ${user}`;
@@ -85,11 +87,19 @@ export class LoginLimiter {
     const queue = existingQueue ?? new Set<Waiter>();
     if (!this.#mayWait(attempt, queue.size)) return Promise.resolve(this.#refusal(attempt));
     return new Promise((resolve) => {
-      const timeout = setTimeout(() => {
-        queue.delete(waiter);
-        resolve(this.#refusal(attempt));
-      }, waitMsMax);
-      const waiter = { attempt, resolve, timeout };
+      const giveUp = (): void => waiter.resolve(this.#refusal(attempt));
+      const timeout = setTimeout(giveUp, waitMsMax);
+      // A closed connection counts against no limit, so its request must not stay in memory.
+      attempt.connection?.once?.('close', giveUp);
+      const waiter: Waiter = {
+        attempt,
+        resolve: (turn) => {
+          queue.delete(waiter);
+          clearTimeout(timeout);
+          attempt.connection?.off?.('close', giveUp);
+          resolve(turn);
+        },
+      };
       queue.add(waiter);
       if (existingQueue !== undefined) return;
       this.#queues.set(keyOf(attempt), queue);
@@ -115,8 +125,6 @@ export class LoginLimiter {
         setTimeout(() => this.#advance(key, queue), pauseMs).unref();
         return;
       }
-      queue.delete(waiter);
-      clearTimeout(waiter.timeout);
       if (isRefused) {
         waiter.resolve(this.#refusal(attempt));
         continue;

@@ -46,8 +46,10 @@ const define = <Request extends Type.TSchema, Reply extends Type.TSchema>(
   method: number,
   request: Request,
   reply: Reply,
+  { replyBytes = 0 } = {},
 ): PeerCall<Request, Reply> => ({
   method,
+  replyBytes,
   request,
   response: Type.Unsafe({
     type: 'object',
@@ -173,7 +175,7 @@ export const peerCalls = {
   /** Between voters: the caller's profile, for the peer's. */
   exchangeProfiles: define(60, profileSchema, profileSchema),
   /** The peer's share of the statement statistics. */
-  statistics: { ...define(45, none, peerStatisticsSchema), replyBytes: 1024 * 1024 },
+  statistics: define(45, none, peerStatisticsSchema, { replyBytes: 1024 * 1024 }),
   resetStatistics: define(46, none, none),
   /** From a voter: the peer's alarms, backups and running requests. */
   overview: define(47, none, overviewSchema),

@@ -160,12 +160,13 @@ export class ForwardedRequests {
       // A short request is admitted at once, so that a cancellation right behind it finds it.
       if (bytes.length <= protoPieceBytes) message = atOnce(decodeForwardRequest(bytes));
       else {
-        const header = decodeForwardHeader(bytes) ?? { user: '', requestId };
+        const header = this.#headerOf(bytes);
         charge = new Charge(memory, header);
         message = await this.#decodeLong(bytes, header, charge);
       }
       charge ??= new Charge(memory, message);
       requestId = message.requestId;
+      if (!charge.cover(decodedBytesOf(message))) throw noMemoryError();
       const request = requestOf(message);
       const { json, error, raftIndex, warning, rest } = await (request === undefined
         ? this.#continue(message)
@@ -214,6 +215,13 @@ export class ForwardedRequests {
     return matches.length > 0;
   }
 
+  /** Each user has memory and turns of its own, so the users that a peer invents count as one. */
+  #headerOf(bytes: Uint8Array): Pick<ForwardRequest, 'user' | 'requestId'> {
+    const { user = '', requestId = '', clientAddress = '' } = decodeForwardHeader(bytes) ?? {};
+    const isKnown = this.#options.auth.currentPrincipal(user, '', clientAddress) !== undefined;
+    return { user: isKnown ? user : '(unknown)', requestId };
+  }
+
   /** @throws CodedError `queue_full`, `killed` */
   async #decodeLong(
     bytes: Uint8Array,
@@ -257,5 +265,15 @@ export class ForwardedRequests {
     return emptyResult();
   }
 }
+
+/** Encoded, a statement can have two bytes. Decoded, it takes as much as one from a client's JSON. */
+const decodedBytes = { statement: 48, value: 6 };
+
+const decodedBytesOf = ({ statements }: ForwardRequest): number =>
+  statements.reduce(
+    (sum, { positional, named }) =>
+      sum + decodedBytes.statement + (positional.length + named.length) * decodedBytes.value,
+    0,
+  );
 
 const tooLargeMessage = `A row, or the result of a write, of more than ${payloadBytesMax} bytes cannot be forwarded; send the request to the leader, or add ?redirect`;

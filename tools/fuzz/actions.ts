@@ -3,9 +3,14 @@
 import fc from 'fast-check';
 import { unreachable } from '#invariant.ts';
 import { bodyBytesMax } from '#limits.ts';
+import { type ForwardKind, forwardKinds } from '#protocol/forward.ts';
 import { chainShapes, handshakeWays, presenting } from '#test/tls/costly-handshakes.ts';
+import { outstandingCallsMax } from '#transport/limits.ts';
 import { type Attacker, portNames, recipients } from './attacker.ts';
 import { limboIdentities, Mutator } from './certificate-mutants.ts';
+import { firstSteps, flood, manners, parallelSteps, stepInParallel } from './crowd.ts';
+import { framings } from './framing.ts';
+import { forwardedFields, forwardedMessage, otherMessages } from './peer-messages.ts';
 import {
   bodyShapes,
   featureStatements,
@@ -153,6 +158,29 @@ export type Action =
       readonly bytes: number;
     }
   | { readonly kind: 'mutants'; readonly to: string; readonly seed: number; readonly count: number }
+  | {
+      readonly kind: 'flood';
+      readonly shape: string;
+      readonly edge: number;
+      readonly by: 'anonymous' | 'restricted';
+      readonly manner: string;
+      readonly count: number;
+    }
+  | {
+      readonly kind: 'steps';
+      readonly first: string;
+      readonly bytes: number;
+      readonly step: string;
+      readonly count: number;
+    }
+  | {
+      readonly kind: 'forward';
+      readonly shape: string;
+      readonly edge: number;
+      readonly requests: readonly ForwardKind[];
+      readonly count: number;
+    }
+  | { readonly kind: 'call'; readonly name: string; readonly count: number }
   | { readonly kind: 'limbo'; readonly to: string }
   | { readonly kind: 'together'; readonly actions: readonly Action[] }
   | { readonly kind: 'feature'; readonly sql: string; readonly way: string };
@@ -161,6 +189,21 @@ const named = <Value>(table: Readonly<Record<string, Value>>, name: string): Val
   const value = table[name];
   if (value === undefined) throw new Error(`"${name}" is not one of ${Object.keys(table).join()}`);
   return value;
+};
+
+const forwardedBytesMax = 512 * 2 ** 20;
+
+const forwardAll = async (
+  { replica }: Attacker,
+  { requests, shape, edge, count }: Extract<Action, { kind: 'forward' }>,
+): Promise<void> => {
+  const fields = named(forwardedFields, shape)(edge);
+  for (const kind of requests) {
+    const message = forwardedMessage(kind, fields);
+    // Each transaction may block the writer for seconds, as its user's permission allows.
+    const countMax = kind === 'transaction-open' ? 1 : forwardedBytesMax / message.payload.length;
+    await replica.call(message, Math.min(count, Math.floor(countMax)));
+  }
 };
 
 export const perform = (attacker: Attacker, action: Action): Promise<unknown> => {
@@ -178,6 +221,24 @@ export const perform = (attacker: Attacker, action: Action): Promise<unknown> =>
       const mutator = new Mutator(action.seed, attacker.trusted);
       return attacker.present(action.to, mutator.take(action.count));
     }
+    case 'flood': {
+      const token = action.by === 'anonymous' ? '' : attacker.restrictedToken;
+      const input = named(framings, action.shape)(token, action.edge);
+      return flood(attacker, {
+        token,
+        input,
+        count: action.count,
+        manner: named(manners, action.manner),
+      });
+    }
+    case 'steps': {
+      const first = named(firstSteps, action.first)(action.bytes);
+      return stepInParallel(attacker, first, named(parallelSteps, action.step), action.count);
+    }
+    case 'forward':
+      return forwardAll(attacker, action);
+    case 'call':
+      return attacker.replica.call(named(otherMessages, action.name), action.count);
     case 'limbo':
       return attacker.present(action.to, limboIdentities.values());
     case 'together':
@@ -217,6 +278,14 @@ const features = fc
     return { kind: 'feature', sql: statement.replaceAll('?', () => unused.shift() ?? ''), way };
   });
 
+const edges = fc.constantFrom(0, 1, -1);
+const callCounts = fc.constantFrom(60, 400, outstandingCallsMax + 1);
+const forwarded = {
+  kind: fc.constant('forward' as const),
+  shape: keyOf(forwardedFields),
+  edge: edges,
+};
+
 const singleActions: fc.Arbitrary<Action> = fc.oneof(
   ...kinds.map((kind) => {
     const { shapes, ways } = inputs[kind];
@@ -244,6 +313,31 @@ const singleActions: fc.Arbitrary<Action> = fc.oneof(
     count: fc.integer({ min: 1, max: 400 }),
   }),
   features,
+  {
+    weight: 3,
+    arbitrary: fc.record({
+      kind: fc.constant('flood' as const),
+      shape: keyOf(framings),
+      edge: edges,
+      by: fc.constantFrom('anonymous', 'restricted'),
+      manner: keyOf(manners),
+      count: fc.constantFrom(200, 500),
+    }),
+  },
+  fc.record({
+    kind: fc.constant('steps' as const),
+    first: keyOf(firstSteps),
+    bytes: sizes,
+    step: keyOf(parallelSteps),
+    count: fc.constantFrom(150, 300),
+  }),
+  fc.record({ ...forwarded, requests: fc.constant(forwardKinds), count: fc.constant(1) }),
+  fc.record({
+    ...forwarded,
+    requests: fc.tuple(fc.constantFrom(...forwardKinds)),
+    count: callCounts,
+  }),
+  fc.record({ kind: fc.constant('call' as const), name: keyOf(otherMessages), count: callCounts }),
 );
 
 /** A third are two attacks at once, since limits that each hold alone can multiply. */
@@ -294,6 +388,13 @@ export const describeAction = (action: Action): string => {
   if (action.kind === 'together') return action.actions.map(describeAction).join(' + ');
   if (action.kind === 'limbo') return `x509-limbo to ${action.to}`;
   if (action.kind === 'mutants') return `${action.count} mutated chains to ${action.to}`;
+  if (action.kind === 'flood')
+    return `${action.shape} (${action.edge}) on ${action.count} ${action.by} connections, ${action.manner}`;
+  if (action.kind === 'steps')
+    return `${action.count} ${action.step} at once, after ${action.first} of ${action.bytes} bytes`;
+  if (action.kind === 'forward')
+    return `${action.count} forwarded ${action.requests.length > 1 ? 'of each kind' : action.requests.join()} with ${action.shape} (${action.edge})`;
+  if (action.kind === 'call') return `${action.count} calls of ${action.name}`;
   if (action.kind === 'hoard') return `${action.count} ${action.what}`;
   if (action.kind === 'handshake')
     return `${action.count} handshakes at the ${action.port} port: ${action.shape}, ${action.way}`;

@@ -6,6 +6,7 @@ import type { Socket } from 'node:net';
 import { WebSocket } from 'ws';
 import type { RawIdentity } from '#test/tls/raw-tls.ts';
 import type { Impostor } from './impostor.ts';
+import type { Replica } from './replica.ts';
 
 /** A node's ports follow each other in this order. */
 export const portNames = ['API', 'peer', 'join'];
@@ -18,6 +19,11 @@ export interface Address {
   readonly port: number;
   readonly ca: Buffer;
   readonly token: string;
+}
+
+/** As whom the attacker can act, besides the user of its address. */
+interface Identities extends Pick<Attacker, 'trusted' | 'restrictedToken' | 'replica'> {
+  readonly impostor: Impostor;
 }
 
 interface PostOptions {
@@ -37,29 +43,35 @@ export class Attacker {
   lastOutcome = '';
   /** Valid chains of a user and a node, from which mutants are made. */
   readonly trusted: readonly RawIdentity[];
+  /** Of a user with table rules. */
+  readonly restrictedToken: string;
+  readonly replica: Replica;
   readonly #impostor: Impostor;
-  readonly #address: Address;
+  readonly address: Address;
   readonly #agent: Agent;
   readonly #sockets: WebSocket[] = [];
-  readonly #held: Socket[] = [];
+  /** Further connections, which `close` drops. */
+  readonly held: Socket[] = [];
 
-  constructor(address: Address, impostor: Impostor, trusted: readonly RawIdentity[]) {
+  constructor(address: Address, { impostor, trusted, restrictedToken, replica }: Identities) {
+    this.restrictedToken = restrictedToken;
+    this.replica = replica;
     this.#impostor = impostor;
     this.trusted = trusted;
-    this.#address = address;
+    this.address = address;
     this.#agent = new Agent({ ca: address.ca, keepAlive: true });
   }
 
   /** Resolves with the start of the response, which is empty if the connection was closed. */
   post(path: string, body: string, options: PostOptions = {}): Promise<string> {
-    const { type = 'application/json', token = this.#address.token, abandons } = options;
+    const { type = 'application/json', token = this.address.token, abandons } = options;
     const bytes = Buffer.from(body);
     const headers = {
       authorization: `Bearer ${token}`,
       'content-type': type,
       'content-length': bytes.length + (abandons === 'body' ? 1 : 0),
     };
-    const { port } = this.#address;
+    const { port } = this.address;
     const { promise, resolve } = Promise.withResolvers<string>();
     const target = { host: '127.0.0.1', port, path, method: 'POST', agent: this.#agent, headers };
     const outgoing = request(target, (response) => {
@@ -84,8 +96,8 @@ export class Attacker {
   }
 
   /** Opens a WebSocket and logs in. Returns a function that sends a message and awaits a reply. */
-  async connect(token = this.#address.token): Promise<(message: string) => Promise<unknown>> {
-    const { port, ca } = this.#address;
+  async connect(token = this.address.token): Promise<(message: string) => Promise<unknown>> {
+    const { port, ca } = this.address;
     const socket = new WebSocket(`wss://127.0.0.1:${port}`, ['hrana3'], {
       ca,
       maxPayload: 0,
@@ -118,7 +130,7 @@ export class Attacker {
 
   /** Keeps the connections that `open` makes to one of `portNames`, without credentials. */
   async hold(portName: string, open: (port: number) => Promise<Socket[]>): Promise<void> {
-    this.#held.push(...(await open(this.#address.port + portNames.indexOf(portName))));
+    this.held.push(...(await open(this.address.port + portNames.indexOf(portName))));
     // The node works on them after they were sent, and takes handshakes in turn.
     await this.post('/db/query', '["SELECT 1"]');
   }
@@ -127,7 +139,7 @@ export class Attacker {
   present(recipient: string, identities: IterableIterator<RawIdentity>): Promise<void> {
     if (recipient === 'dialer') return this.#impostor.presentToDialer(identities);
     return this.#impostor.presentToPort(
-      this.#address.port + portNames.indexOf(recipient),
+      this.address.port + portNames.indexOf(recipient),
       identities,
     );
   }
@@ -136,7 +148,7 @@ export class Attacker {
   close(): void {
     this.#agent.destroy();
     for (const socket of this.#sockets) socket.terminate();
-    for (const socket of this.#held) socket.destroy();
+    for (const socket of this.held) socket.destroy();
   }
 
   #inspect(bytes: Buffer): string {

@@ -1,6 +1,6 @@
 // Searches for sequences of actions that harm a node or its other users, and shrinks what it finds.
 import fc from 'fast-check';
-import { type Action, actions } from './actions.ts';
+import { type Action, actions, partsOf } from './actions.ts';
 import { type Observation, Target } from './target.ts';
 
 export interface FuzzOptions {
@@ -11,24 +11,32 @@ export interface FuzzOptions {
   readonly nodes: number;
   readonly budgetMiB: number;
   readonly stallMsMax: number;
+  /** Generates only actions of these kinds. */
+  readonly only?: readonly string[] | undefined;
   /** Sequences to try before the generated ones. They count as runs. */
   readonly examples?: readonly (readonly Action[])[];
   readonly onProgress?: (sequence: readonly Action[], observation: Observation) => void;
 }
 
 /** A node may exceed its budget by a tenth, because it measures its processes at intervals. */
-const budgetTolerance = 1.1;
+export const budgetTolerance = 1.1;
+
+/** These send hundreds of requests at once, and another request may wait behind all of them. */
+const crowdKinds: readonly Action['kind'][] = ['flood', 'steps', 'forward', 'call'];
+const crowdStallFactor = 5;
 
 /** A paused virtual machine can count as CPU time, so only a stall that recurs is a finding. */
 const stallAttempts = 3;
 
 /** Resolves with a description of the smallest harmful sequence, or undefined if none was found. */
 export const fuzz = async (options: FuzzOptions): Promise<string | undefined> => {
-  const { seed, nodes, budgetMiB, stallMsMax, examples = [] } = options;
+  const { seed, nodes, budgetMiB, only, examples = [] } = options;
   let target = await Target.start(nodes, budgetMiB);
   let hasFinding = false;
 
   const findingsOf = async (sequence: readonly Action[]): Promise<readonly string[]> => {
+    const hasCrowd = sequence.flatMap(partsOf).some(({ kind }) => crowdKinds.includes(kind));
+    const stallMsMax = options.stallMsMax * (hasCrowd ? crowdStallFactor : 1);
     for (let attempt = 1; ; attempt++) {
       const observation = await target.observe(sequence);
       options.onProgress?.(sequence, observation);
@@ -44,7 +52,9 @@ export const fuzz = async (options: FuzzOptions): Promise<string | undefined> =>
 
   const endMs = performance.now() + options.seconds * 1000;
   const isOver = (): boolean => !hasFinding && performance.now() > endMs;
-  const sequences = fc.array(actions, { minLength: 1, maxLength: 3 });
+  const isWanted = (action: Action): boolean =>
+    partsOf(action).every(({ kind }) => only?.includes(kind) ?? true);
+  const sequences = fc.array(actions.filter(isWanted), { minLength: 1, maxLength: 3 });
   const property = fc.asyncProperty<[readonly Action[]]>(sequences, async (sequence) => {
     if (isOver()) throw new fc.PreconditionFailure(true);
     const findings = await findingsOf(sequence);

@@ -1,22 +1,28 @@
 // Attacks a real node with extreme requests and malformed certificates while a second user works.
 // Linux only.
 import { randomInt } from 'node:crypto';
-import { program } from 'commander';
+import { Option, program } from 'commander';
 import { currentPrograms } from '../bundle.mjs';
 import type { Action } from './actions.ts';
 
-const { minutes, seed, nodes, budget, stall, replay, certificates } = program
+const { minutes, seed, nodes, budget, stall, only, replay, certificates } = program
   .name('npm run fuzz --')
   .option('--minutes <n>', 'length of the search', Number, 5)
   .option('--seed <n>', 'repeat an earlier search', Number, randomInt(2 ** 31))
   .option('--nodes <n>', 'with 3, requests are sent to a follower', Number, 1)
   .option('--budget <MiB>', 'memory budget of each node', Number, 512)
   .option('--stall <ms>', "an API server's CPU time for which a request may wait", Number, 100)
+  .addOption(
+    new Option('--only <kinds...>', 'search only with these kinds of action').choices(
+      'sql body request token hoard handshake mutants feature flood steps forward call'.split(' '),
+    ),
+  )
   .option('--replay <json>', 'run only this sequence, as a finding prints it')
   .option('--certificates <n>', 'present only x509-limbo and this many mutated chains', Number)
   .parse()
   .opts<
     Record<'minutes' | 'seed' | 'nodes' | 'budget' | 'stall', number> & {
+      only?: string[];
       replay?: string;
       certificates?: number;
     }
@@ -40,6 +46,7 @@ const finding = await fuzz({
   nodes,
   runs: isSearch ? Number.MAX_SAFE_INTEGER : examples.length,
   examples,
+  only,
   seconds: isSearch ? minutes * 60 : Infinity,
   budgetMiB: budget,
   stallMsMax: stall,

@@ -19,6 +19,7 @@ import { type Action, partsOf, perform } from './actions.ts';
 import { type Address, Attacker } from './attacker.ts';
 import { identityFrom } from './certificate-mutants.ts';
 import { Impostor } from './impostor.ts';
+import { Replica } from './replica.ts';
 import { schema } from './shapes.ts';
 import { longestStallMs } from './stall-probe.ts';
 
@@ -36,6 +37,10 @@ export interface Observation {
 }
 
 const mallory = newUser('mallory', { perms: ['query', 'execute', 'transaction', 'load'] });
+const restricted = newUser('restricted', {
+  perms: ['query', 'execute', 'transaction', 'ui'],
+  tables: { read: [], write: [] },
+});
 const bystander = newUser('bystander', { perms: ['query', 'execute'] });
 
 const pauseMs = 200;
@@ -48,9 +53,11 @@ export class Target {
   #admit: RunningCommand;
   #admitSinceMs = performance.now();
   readonly #impostor: Impostor;
+  readonly #replica: Replica;
   readonly #trusted: readonly RawIdentity[];
 
-  private constructor(cluster: Cluster, attacked: number, admit: RunningCommand) {
+  private constructor(cluster: Cluster, attacked: number, admit: RunningCommand, replica: Replica) {
+    this.#replica = replica;
     this.#admit = admit;
     this.#cluster = cluster;
     this.#attacked = attacked;
@@ -76,10 +83,12 @@ compat: { plaintextPasswords: true }
     const memoryOption = `--memory-bytes=${nodes * budgetMiB * 2 ** 20}`;
     const cluster = await Cluster.startWith(settings, [memoryOption], nodes);
     try {
-      await setUsers(cluster, [mallory.entry, bystander.entry]);
+      await setUsers(cluster, [mallory.entry, restricted.entry, bystander.entry]);
       await cluster.execute(0, ['CREATE TABLE visit (id INTEGER PRIMARY KEY, count)', ...schema]);
-      const attacked = ((await cluster.waitForLeader()).at + 1) % nodes;
-      return new Target(cluster, attacked, await openJoinPort(cluster, attacked));
+      const leader = (await cluster.waitForLeader()).at;
+      const attacked = (leader + 1) % nodes;
+      const replica = await Replica.join(cluster, leader);
+      return new Target(cluster, attacked, await openJoinPort(cluster, attacked), replica);
     } catch (error) {
       await cluster.remove();
       throw error;
@@ -106,11 +115,12 @@ compat: { plaintextPasswords: true }
     );
     const memory = orFault(peakMemoryMiB(nodes, done.signal));
     const visits = orFault(this.#visitUntil(done.signal));
-    const attacker = new Attacker(
-      this.#addressOf(this.#attacked, mallory.bearer),
-      this.#impostor,
-      this.#trusted,
-    );
+    const attacker = new Attacker(this.#addressOf(this.#attacked, mallory.bearer), {
+      impostor: this.#impostor,
+      trusted: this.#trusted,
+      restrictedToken: this.#addressOf(this.#attacked, restricted.bearer).token,
+      replica: this.#replica,
+    });
     for (const action of actions) await orFault(perform(attacker, action).then(() => 0));
     const outcome = attacker.lastOutcome;
     done.abort();

@@ -512,3 +512,17 @@ test('idle readers exit, and the next start does not count against a deadline', 
   skippedMs += 2 * timeoutMs;
   assert.equal(rowsOf(await next), selectOneResult);
 });
+
+test('IPC-11 too large an authorization fails its request, and the reader stays', async (t) => {
+  const name = 't'.repeat(2 ** 20);
+  const pool = openPool(t, 1, undefined, [`CREATE VIEW v AS SELECT * FROM ${name}`]);
+  const authorize = (texts: readonly string[]) =>
+    pool.authorize({ user: 'eve', rights: 'eve', requestId: 'r' }, { texts }, timeoutMs);
+  await authorize(['SELECT 1']);
+  const pids = pool.pids();
+  // The error of each text quotes the name of the missing table.
+  const reply = await authorize(Array.from({ length: 100 }, (_, at) => `SELECT ${at} FROM v`));
+  assert.equal('code' in reply && reply.code, 'result_too_large');
+  assert.ok('authorizations' in (await authorize(['SELECT 1'])));
+  assert.deepEqual(pool.pids(), pids);
+});

@@ -13,7 +13,7 @@ export const batchOutcomesBytesMax = 32 * mib;
 export const resultFrameBytesMax = 96 * mib;
 /** Values in one message from a child. Decoded, each takes up to about 60 bytes. */
 export const messageValuesMax = 4_000_000;
-/** While a child has this much to read, its parent holds back replies, and takes no calls from it. */
+/** While a child has this much to read, its parent holds back replies, and takes no calls. */
 export const backpressureBytes = 16 * mib;
 /** What a child may leave unread. Backpressure keeps an honest one far below this. */
 export const unreadRepliesBytesMax = 4 * resultFrameBytesMax;

@@ -88,7 +88,7 @@ export const parallelSteps = {
   commits: ['/commit', ''],
 } as const;
 
-/** As the restricted user, runs `first` in a transaction, and then one step `count` times at once. */
+/** As the restricted user, runs `first` in a transaction, then one step `count` times at once. */
 export const stepInParallel = async (
   attacker: Attacker,
   first: string,

@@ -13,7 +13,7 @@ import { type InputBudgets, inputCostUs } from './input-budget.ts';
 
 /** While more than this waits, the connection is not read. */
 const waitingBytesMax = 16 * 1024;
-/** A socket gets one message or control frame in a turn of the event loop, or this many fragments. */
+/** A socket gets one message or control frame in each turn, or this many fragments. */
 const fragmentsPerTurn = 64;
 
 export interface FrameFeedOptions {

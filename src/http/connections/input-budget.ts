@@ -1,6 +1,6 @@
 // Bounds the time that parsing input takes in one turn of the event loop.
 //
-// Input costs by the object, not by the byte: 60 KB can be 10,000 chunks or frames. A limit for each
+// Input costs by the object, not the byte: 60 KB can be 10,000 chunks or frames. A limit for each
 // connection is not enough either, because thousands can send at the same moment. So each user has
 // one budget for all of its connections, and all connections without a login share another. When a
 // budget is used up, its connections are not read for a while, and their input stays in the kernel.

@@ -266,7 +266,7 @@ export class ForwardedRequests {
   }
 }
 
-/** Encoded, a statement can have two bytes. Decoded, it takes as much as one from a client's JSON. */
+/** Encoded, a statement can have two bytes. Decoded, it takes as much as one from JSON. */
 const decodedBytes = { statement: 48, value: 6 };
 
 const decodedBytesOf = ({ statements }: ForwardRequest): number =>

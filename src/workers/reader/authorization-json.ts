@@ -68,7 +68,7 @@ export const hasFewValues = (json: string): boolean => {
 };
 
 /**
- * Whether the SQL that would run `instead` of the request's texts fits a frame. Many texts can refer
+ * Whether the SQL that runs `instead` of the request's texts fits a frame. Many texts can refer
  * to one result, so a small reply could otherwise expand to a huge command.
  */
 export const replacesLittle = (results: AuthorizeReply['authorizations']): boolean =>

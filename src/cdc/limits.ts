@@ -17,3 +17,6 @@ export const restartDelayMs = 1000;
 
 /** How long a released sender process has to exit before it is killed. */
 export const senderGraceMs = 2000;
+
+/** Attempts of one request that end without a result, after which its size is the suspect. */
+export const unfinishedBeforeShrinking = 3;

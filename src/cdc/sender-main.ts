@@ -14,6 +14,7 @@ interface SenderStart {
   readonly directory: string;
   /** Sent to the receiver as `node_id`. */
   readonly node: string;
+  readonly history: string;
   readonly webhook: WebhookSettings;
 }
 
@@ -22,11 +23,14 @@ export interface SenderEvents {
   stateChanged(state: SenderState): void;
 }
 
+let startedClient: WebhookClient | undefined;
+
 const service = {
   /** Starts posting. This process reads the secrets from their files itself. */
-  start: async ({ directory, node, webhook }: SenderStart): Promise<void> => {
+  start: async ({ directory, node, history, webhook }: SenderStart): Promise<void> => {
     const { files, clock } = systemEffects;
     const client = new WebhookClient(webhook, files, () => clock.wallMs());
+    startedClient = client;
     // It is killed with this process.
     const { calls } = startJob<ChangesService>(
       new URL('./changes-main.ts', import.meta.url),
@@ -35,6 +39,7 @@ const service = {
     );
     const sender = new Sender({
       node,
+      history,
       settings: webhook,
       signal: new AbortController().signal,
       highWater: await calls.highWater(directory),
@@ -47,6 +52,9 @@ const service = {
     // A rejection makes the process exit. The node logs that and starts another.
     void sender.run();
   },
+
+  /** Reads the secrets again. */
+  reload: (): void => startedClient?.reload(),
 };
 
 export type SenderService = typeof service;

@@ -5,7 +5,8 @@ import type { WebhookSettings } from '#config/settings.ts';
 import { jsonString } from '#db/sqlite/json-text.ts';
 import { backoffMs } from '#io/timers.ts';
 import type { ChangesPage, ReadEntry, ReadEvent } from '#protocol/changes.ts';
-import { readAheadBytesMax } from './limits.ts';
+import { readAheadBytesMax, unfinishedBeforeShrinking } from './limits.ts';
+import type { PostFailure } from './webhook-client.ts';
 
 /** The sender's progress. */
 export interface SenderState {
@@ -21,13 +22,15 @@ export interface SenderState {
 
 export interface SenderOptions {
   readonly node: string;
+  /** See history.ts. */
+  readonly history: string;
   readonly settings: WebhookSettings;
   /** The last log index known to be delivered, or 0. */
   readonly highWater: number;
   /** Returns undefined if nothing has been captured yet. */
   readonly read: (after: number, bytesMax: number) => Promise<ChangesPage | undefined>;
-  /** Resolves to an error message, or undefined on success. */
-  readonly post: (body: Buffer) => Promise<string | undefined>;
+  /** Resolves to undefined on success. */
+  readonly post: (body: Buffer) => Promise<PostFailure | undefined>;
   readonly wait: (ms: number) => Promise<void>;
   readonly onState: (state: SenderState) => void;
   /** Stops the sender before its next request. */
@@ -86,15 +89,18 @@ export class Sender {
     return [gap, ...filtered];
   }
 
+  /** Each call starts with full batches again, so one large entry does not slow all later ones. */
   async #sendAll(entries: readonly ReadEntry[]): Promise<void> {
-    const { signal, settings } = this.#options;
-    for (
-      let offset = 0;
-      offset < entries.length && !signal.aborted;
-      offset += settings.maxBatchSize
-    ) {
-      const batch = entries.slice(offset, offset + settings.maxBatchSize);
-      if (!(await this.#sendWithRetries(this.#encodeBody(batch)))) return;
+    let batchSize = this.#options.settings.maxBatchSize;
+    for (let offset = 0; offset < entries.length; ) {
+      const batch = entries.slice(offset, offset + batchSize);
+      const ending = await this.#sendWithRetries(batch);
+      if (ending === 'aborted') return;
+      if (ending === 'too-large') {
+        batchSize = Math.ceil(batch.length / 2);
+        continue;
+      }
+      offset += batch.length;
       const events = batch.reduce((sum, entry) => sum + entry.events.length, 0);
       const { requests, events: previousEvents } = this.#state.sent;
       this.#update({ sent: { requests: requests + 1, events: previousEvents + events } });
@@ -102,20 +108,34 @@ export class Sender {
     }
   }
 
-  /** Retries without limit. Returns false if aborted. */
-  async #sendWithRetries(body: Buffer): Promise<boolean> {
+  /**
+   * Retries without limit, unless a smaller batch may succeed. One entry is never split, because a
+   * receiver would skip its second part as a repeat.
+   */
+  async #sendWithRetries(batch: readonly ReadEntry[]): Promise<'sent' | 'too-large' | 'aborted'> {
     const { signal, post, wait } = this.#options;
+    const body = this.#encodeBody(batch);
+    let unfinished = 0;
     while (!signal.aborted) {
-      const problem = await post(body);
-      if (problem === undefined) {
+      const failure = await post(body);
+      if (failure === undefined) {
         if (this.#state.problem !== '') this.#update({ problem: '', consecutiveFailures: 0 });
-        return true;
+        return 'sent';
       }
+      const failures = this.#state.failures + 1;
+      unfinished = failure.kind === 'unfinished' ? unfinished + 1 : 0;
+      const suspectsSize = failure.kind === 'too-large' || unfinished >= unfinishedBeforeShrinking;
+      if (suspectsSize && batch.length > 1) {
+        this.#update({ failures });
+        return 'too-large';
+      }
+      const size = ` for entry ${batch[0]?.index}, which alone has ${body.length} bytes`;
+      const problem = suspectsSize ? failure.message + size : failure.message;
       const consecutiveFailures = this.#state.consecutiveFailures + 1;
-      this.#update({ problem, consecutiveFailures, failures: this.#state.failures + 1 });
+      this.#update({ problem, consecutiveFailures, failures });
       await wait(this.#backoffMs(consecutiveFailures));
     }
-    return false;
+    return 'aborted';
   }
 
   #backoffMs(consecutiveFailures: number): number {
@@ -126,12 +146,12 @@ export class Sender {
   }
 
   #encodeBody(entries: readonly ReadEntry[]): Buffer {
-    const { node, settings } = this.#options;
+    const { node, history, settings } = this.#options;
     const service =
       settings.serviceId === undefined ? '' : `"service_id":${jsonString(settings.serviceId)},`;
     const payload = entries.map(({ index, timeMs, events }) => {
       const time = timeMs === 0 ? '' : `"commit_timestamp":${timeMs},`;
-      return `{"index":${index},${time}"events":[${events.map((event) => this.#encodeEvent(event)).join(',')}]}`;
+      return `{"index":${index},"history":"${history}",${time}"events":[${events.map((event) => this.#encodeEvent(event)).join(',')}]}`;
     });
     return Buffer.from(
       `{${service}"node_id":${jsonString(node)},"payload":[${payload.join(',')}]}`,

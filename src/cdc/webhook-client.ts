@@ -4,8 +4,8 @@ import { createHmac } from 'node:crypto';
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import { Agent, request as secureRequest } from 'node:https';
 import type { WebhookSettings } from '#config/settings.ts';
-import { CodedError } from '#errors.ts';
-import { type FileSystem, readStart } from '#io/file-system.ts';
+import { CodedError, messageOf } from '#errors.ts';
+import { type FileSystem, readStart, systemErrorCode } from '#io/file-system.ts';
 import { plainHttp } from '#io/plain-http.ts';
 import { readPrivateFile } from '#io/private-path.ts';
 import { jobChainBytes, withBoundedContext } from '#tls/secure-context.ts';
@@ -31,62 +31,125 @@ const readPem = (path: string | undefined, files: FileSystem): string | undefine
   return readStart(path, pemBytesMax, files, 'read-through-link').toString();
 };
 
-/** Sends to one receiver. */
+/** What the files of the settings held when they were last read. */
+interface Credentials {
+  readonly agent: Agent;
+  readonly signatureKey: string | undefined;
+  readonly bearer: string | undefined;
+}
+
+const readCredentials = (settings: WebhookSettings, files: FileSystem): Credentials => {
+  const { tls, signatureKeyFile, bearerFile } = settings;
+  const signatureKey = readSecret(signatureKeyFile, files);
+  if ((signatureKey?.length ?? signatureKeyLengthMin) < signatureKeyLengthMin) {
+    throw new CodedError('config_invalid', `the key in ${signatureKeyFile} is too short`, {
+      hint: `Use at least ${signatureKeyLengthMin} characters: openssl rand -hex 32.`,
+    });
+  }
+  const bearer = readSecret(bearerFile, files);
+  const key = tls.key === undefined ? undefined : readPrivateFile(tls.key, pemBytesMax, files);
+  const options = {
+    ca: readPem(tls.ca, files),
+    cert: readPem(tls.certificate, files),
+    key: key?.toString('utf8'),
+    servername: tls.serverName,
+  };
+  const tlsOptions = Object.fromEntries(
+    Object.entries(options).filter(([, value]) => value !== undefined),
+  );
+  const agent = new Agent({
+    keepAlive: true,
+    maxSockets: 1,
+    ...withBoundedContext({ minVersion: 'TLSv1.2', ...tlsOptions }, jobChainBytes),
+  });
+  return { agent, signatureKey, bearer };
+};
+
+/** Why a request did not get a 2xx response. */
+export interface PostFailure {
+  /**
+   * `unfinished`: the receiver ran out of time or closed the connection, which the size of the body
+   * may have caused.
+   */
+  readonly kind: 'too-large' | 'unfinished' | 'other';
+  readonly message: string;
+}
+
+/** By HTTP status or system error code. */
+const failureKinds = new Map<number | string | undefined, PostFailure['kind']>([
+  [413, 'too-large'],
+  [408, 'unfinished'],
+  [504, 'unfinished'],
+  ['ECONNRESET', 'unfinished'],
+  ['EPIPE', 'unfinished'],
+]);
+
+const failureOfStatus = (status: number): PostFailure | undefined =>
+  status >= 200 && status < 300
+    ? undefined
+    : { kind: failureKinds.get(status) ?? 'other', message: `the receiver returned ${status}` };
+
+const failureOfError = (error: Error): PostFailure => ({
+  kind: failureKinds.get(systemErrorCode(error)) ?? 'other',
+  message: error.message || String(error),
+});
+
+/** Sends to one receiver, one request at a time. */
 export class WebhookClient {
   readonly #settings: WebhookSettings;
-  readonly #agent: Agent;
-  readonly #signatureKey: string | undefined;
-  readonly #bearer: string | undefined;
+  readonly #files: FileSystem;
   readonly #wallMs: () => number;
+  #credentials: Credentials;
+  /** That of the last request, which a reload must not interrupt. */
+  #agentInUse: Agent | undefined;
 
   /** Reads keys. @throws CodedError `config_invalid`, `file_permissions` */
   constructor(settings: WebhookSettings, files: FileSystem, wallMs: () => number) {
-    const { tls, signatureKeyFile, bearerFile } = settings;
     this.#settings = settings;
+    this.#files = files;
     this.#wallMs = wallMs;
-    this.#signatureKey = readSecret(signatureKeyFile, files);
-    if ((this.#signatureKey?.length ?? signatureKeyLengthMin) < signatureKeyLengthMin) {
-      throw new CodedError('config_invalid', `the key in ${signatureKeyFile} is too short`, {
-        hint: `Use at least ${signatureKeyLengthMin} characters: openssl rand -hex 32.`,
-      });
-    }
-    this.#bearer = readSecret(bearerFile, files);
-    const key = tls.key === undefined ? undefined : readPrivateFile(tls.key, pemBytesMax, files);
-    const options = {
-      ca: readPem(tls.ca, files),
-      cert: readPem(tls.certificate, files),
-      key: key?.toString('utf8'),
-      servername: tls.serverName,
-    };
-    const tlsOptions = Object.fromEntries(
-      Object.entries(options).filter(([, value]) => value !== undefined),
-    );
-    this.#agent = new Agent({
-      keepAlive: true,
-      maxSockets: 1,
-      ...withBoundedContext({ minVersion: 'TLSv1.2', ...tlsOptions }, jobChainBytes),
-    });
+    this.#credentials = readCredentials(settings, files);
   }
 
-  /** Resolves to an error message, or undefined for a 2xx response. */
-  post(body: Buffer): Promise<string | undefined> {
+  /** Reads keys and certificates again. @throws as the constructor, and keeps the previous ones */
+  reload(): void {
+    this.#credentials = readCredentials(this.#settings, this.#files);
+  }
+
+  /** Resolves to undefined for a 2xx response. After a failure, it reloads. */
+  async post(body: Buffer): Promise<PostFailure | undefined> {
+    const failure = await this.#send(body);
+    if (failure === undefined) return undefined;
+    try {
+      // Receivers refuse an outdated secret with all kinds of statuses, or in the TLS handshake.
+      this.reload();
+      return failure;
+    } catch (error) {
+      return { ...failure, message: `${failure.message}, and ${messageOf(error)}` };
+    }
+  }
+
+  #send(body: Buffer): Promise<PostFailure | undefined> {
+    const { agent } = this.#credentials;
+    if (agent !== this.#agentInUse) this.#agentInUse?.destroy();
+    this.#agentInUse = agent;
     return new Promise((resolve) => {
       const { endpoint, transmitTimeoutMs } = this.#settings;
       const url = new URL(endpoint);
       const options = { method: 'POST', headers: this.#headers(body) };
       const request: ClientRequest =
         url.protocol === 'https:'
-          ? secureRequest(url, { ...options, agent: this.#agent })
+          ? secureRequest(url, { ...options, agent })
           : plainHttp.request(url, options);
-      const finish = (problem: string | undefined): void => {
+      const finish = (failure: PostFailure | undefined): void => {
         clearTimeout(timer);
-        resolve(problem);
+        resolve(failure);
       };
       const timer = setTimeout(() => {
-        finish(`no response within ${transmitTimeoutMs} ms`);
+        finish({ kind: 'unfinished', message: `no response within ${transmitTimeoutMs} ms` });
         request.destroy();
       }, transmitTimeoutMs);
-      request.on('error', (error) => finish(error.message === '' ? String(error) : error.message));
+      request.on('error', (error) => finish(failureOfError(error)));
       request.on('response', (response: IncomingMessage) => {
         let bytes = 0;
         response.on('data', (chunk: Buffer) => {
@@ -94,28 +157,22 @@ export class WebhookClient {
           if (bytes > responseBytesMax) request.destroy();
         });
         response.on('error', () => undefined);
-        const { statusCode = 0 } = response;
-        response.on('close', () =>
-          finish(
-            statusCode >= 200 && statusCode < 300
-              ? undefined
-              : `the receiver returned ${statusCode}`,
-          ),
-        );
+        response.on('close', () => finish(failureOfStatus(response.statusCode ?? 0)));
       });
       request.end(body);
     });
   }
 
   #headers(body: Buffer): Record<string, string> {
+    const { bearer, signatureKey } = this.#credentials;
     const headers: Record<string, string> = {
       'Content-Type': 'application/json',
       'Content-Length': String(body.length),
     };
-    if (this.#bearer !== undefined) headers['Authorization'] = `Bearer ${this.#bearer}`;
-    if (this.#signatureKey === undefined) return headers;
+    if (bearer !== undefined) headers['Authorization'] = `Bearer ${bearer}`;
+    if (signatureKey === undefined) return headers;
     const seconds = Math.floor(this.#wallMs() / 1000);
-    const signature = createHmac('sha256', this.#signatureKey)
+    const signature = createHmac('sha256', signatureKey)
       .update(`${seconds}.`)
       .update(body)
       .digest('hex');

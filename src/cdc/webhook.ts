@@ -7,6 +7,7 @@ import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { extraCaEnvironment } from '#config/process-environment.ts';
 import type { WebhookSettings } from '#config/settings.ts';
 import type { NodeName } from '#identity/names.ts';
+import type { Remote } from '#ipc/channel.ts';
 import { startJob } from '#ipc/job.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
@@ -15,6 +16,7 @@ import type { Alarms } from '#telemetry/alarms.ts';
 import { type Sample, samplesOf } from '#telemetry/exposition.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
+import { historyOf } from './history.ts';
 import { failuresBeforeAlarm, restartDelayMs, senderGraceMs } from './limits.ts';
 import type { SenderState } from './sender.ts';
 import type { SenderEvents, SenderService } from './sender-main.ts';
@@ -27,7 +29,7 @@ export interface WebhookOptions {
   /** Whether this node is the leader and its data can be trusted. */
   readonly mayRun: () => boolean;
   readonly raft: Pick<Raft, 'softState' | 'lastIndex'>;
-  readonly members: Pick<Members, 'all'>;
+  readonly members: Pick<Members, 'all' | 'latest'>;
   readonly calls: PeerCalls;
   readonly feed: Pick<ApplyFeed, 'appliedIndex'>;
   /** Its writer stores the high-water mark. */
@@ -43,6 +45,7 @@ const broadcastTimeoutMs = 1000;
 export class Webhook {
   readonly #options: WebhookOptions;
   readonly #sender: LeaderTask | undefined;
+  #process: Remote<SenderService> | undefined;
   #highWater = 0;
   #state: SenderState | undefined;
   /** The totals of previous sender processes. */
@@ -72,6 +75,16 @@ export class Webhook {
       },
       failure: 'the high-water mark was not sent',
     });
+  }
+
+  /** Has the sender read its secrets again. It does not wait, because their disk may hang. */
+  reload(): void {
+    if (this.#sender?.isRunning !== true) return;
+    const { log } = this.#options;
+    this.#process?.reload().then(
+      () => log.info('the webhook has read its secrets again'),
+      (error: unknown) => log.error({ err: error }, 'the webhook keeps its previous secrets'),
+    );
   }
 
   /** The section of `/status`, without secrets; undefined if no webhook is configured. */
@@ -127,14 +140,16 @@ export class Webhook {
 
   /** Lasts as long as the process. */
   async #runSender(webhook: WebhookSettings, signal: AbortSignal): Promise<number> {
-    const { directory, self, log } = this.#options;
+    const { directory, self, members, raft, log } = this.#options;
+    const history = historyOf(members.latest.record, raft.softState.term);
     using sender = startJob<SenderService>(
       new URL('./sender-main.ts', import.meta.url),
       'stockade-cdc',
       { environment: extraCaEnvironment(), cleanUpMs: senderGraceMs, signal },
     );
     sender.channel.serve<SenderEvents>({ stateChanged: (state) => this.#onState(state) });
-    await sender.calls.start({ directory, node: self, webhook });
+    this.#process = sender.calls;
+    await sender.calls.start({ directory, node: self, history, webhook });
     await sender.exited;
     if (!signal.aborted) log.error('the webhook sender exited; restarting it');
     Object.assign(this.#previousTotals, this.#totals());

@@ -62,6 +62,8 @@ export interface Backend {
   closeSnapshot(snapshot: string): void;
   /** Reads captured changes. Fails with `changes_off` if capture is disabled. */
   changes(request: ReaderJob & ChangesRange): Promise<ChangesPage | BackendRefusal>;
+  /** The history of those changes; see cdc/history.ts. @throws CodedError `not_ready` */
+  changesHistory(): Promise<string>;
   /**
    * Sends a request to the holder of its `transactionId` if there is one, or to the leader. Fails
    * with `killed`, and sends nothing, if it `isCancelled` once it is encoded.

@@ -57,6 +57,7 @@ export const parameterSchemas = {
   vacuum: flag('Omit free pages.'),
   tables: Type.String({ description: 'Comma-separated tables to include.' }),
   from: integer('The log index at which the stream starts.'),
+  history: Type.String({ description: 'The history of the last message that was processed.' }),
   trailing_logs: integer('The number of log entries to keep.'),
 };
 
@@ -190,6 +191,8 @@ export const parametersFrom = (query: Query) => ({
       .filter((name) => name !== '') ?? [],
   /** The first log index of a change stream; undefined for the next. */
   from: countFrom(query.from),
+  /** The history to which that index belongs. */
+  history: query.history || undefined,
   /** Log entries to keep after a snapshot; 0 for the default. */
   trailingLogs: countFrom(query.trailing_logs) ?? 0,
 });

@@ -78,6 +78,7 @@ export const decodeClusterRecord = (input: Uint8Array): ClusterRecord => {
     ...(message.users === '' ? {} : { users: message.users }),
     ...(message.origin && { origin: decodeOrigin(message.origin) }),
     ...(message.dataFormat === 0 ? {} : { dataFormat: message.dataFormat }),
+    ...(message.firstStoreId === '' ? {} : { firstStoreId: message.firstStoreId }),
     ...(message.joinSettings === '' ? {} : { joinSettings: message.joinSettings }),
   };
   checkRecord(record);

@@ -80,9 +80,19 @@ export interface ClusterRecord {
   readonly origin?: ArchiveOrigin;
   /** The data format that all members switch to. Absent: the oldest. */
   readonly dataFormat?: number;
+  /** Read it with {@link firstStoreIdOf}. */
+  readonly firstStoreId?: string;
   /** Only in the copy that a joining voter gets: `JoinSettings` as JSON. */
   readonly joinSettings?: string;
 }
+
+/**
+ * A random value that stays the same for the life of a cluster. Unlike the ID in the certificates,
+ * it differs in a cluster that is created again. It is stored only once the members change, so
+ * that clusters of earlier releases have one too. Empty before the first configuration entry.
+ */
+export const firstStoreIdOf = ({ firstStoreId, members }: ClusterRecord): string =>
+  firstStoreId ?? members[0]?.storeId ?? '';
 
 /** The record before the first configuration entry. */
 export const noClusterRecord: ClusterRecord = {

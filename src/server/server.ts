@@ -97,7 +97,7 @@ export interface Server {
   readonly serving: Promise<void>;
   /** The number of Raft ticks so far. It stops growing if the event loop hangs. */
   tickCount(): number;
-  /** Reloads certificates and users, and logs what changed. */
+  /** Reloads certificates, users and secrets, and logs what changed. */
   reload(): Promise<void>;
   /**
    * Transfers leadership, finishes running requests and closes everything. A `prompt` stop does not
@@ -265,6 +265,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
     serving: state.serving,
     tickCount: () => node.raftClock.beatCount,
     reload: async () => {
+      node.webhook?.reload();
       // Together, so that a file which does not respond delays no other.
       await Promise.all([
         certificates.reload(),

@@ -8,6 +8,7 @@ import { testCertificate } from '#test/http/test-api-server.ts';
 /** The changes of one log entry. */
 export interface SinkMessage {
   readonly index: number;
+  readonly history: string;
   readonly commit_timestamp?: number;
   readonly events: readonly Readonly<Record<string, unknown>>[];
 }

@@ -53,6 +53,7 @@ const startSender = (
   const cancellation = new AbortController();
   const sender = new Sender({
     node: 'n1',
+    history: 'h1',
     settings,
     highWater: 0,
     signal: cancellation.signal,
@@ -104,6 +105,7 @@ test("a request has rqlite's format, a valid signature and the bearer token", as
     payload: [
       {
         index: 2,
+        history: 'h1',
         commit_timestamp: Date.UTC(2026, 0, 2, 3, 4, 5, 678),
         events: [{ op: 'INSERT', table: 't', new_row_id: 7, after: { id: 7, a: '/w==' } }],
       },
@@ -165,6 +167,24 @@ test('batches honour maxBatchSize, tableFilter and rowIdsOnly', async (t) => {
     sink.accepted.every(({ body }) => !body.includes('after') && !body.includes('not_wanted')),
   );
 });
+
+for (const status of [413, 504]) {
+  test(`a batch that gets ${status} shrinks, and one entry that is too large is named`, async (t) => {
+    const sink = await openSink(t);
+    let bytesMax = 1000;
+    const lastBytes = (): number => sink.requests.at(-1)?.body.length ?? 0;
+    sink.response = () => ({ status: lastBytes() > bytesMax ? status : 200 });
+    const { execute, states } = startSender(t, sink);
+    const inserts = [300, 300, 2000, 1].map((bytes) => `INSERT INTO t VALUES (zeroblob(${bytes}))`);
+    execute('CREATE TABLE t(a)', ...inserts);
+    const problem = (): string => states.at(-1)?.problem ?? '';
+    await until(() => problem().endsWith(`entry 4, which alone has ${lastBytes()} bytes`));
+    assert.deepEqual(indexes(sink), [2, 3]);
+    bytesMax = 4000;
+    await until(() => states.at(-1)?.highWater === 5);
+    assert.deepEqual([indexes(sink), problem()], [[2, 3, 4, 5], '']);
+  });
+}
 
 test('nothing is sent to a receiver whose certificate has the wrong name', async (t) => {
   const sink = await openSink(t);

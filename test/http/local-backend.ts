@@ -173,6 +173,8 @@ export class LocalBackend implements Backend {
     return nextTurn(found ?? refused('changes_off', 'off'));
   };
 
+  changesHistory: Backend['changesHistory'] = () => nextTurn('local');
+
   users: Backend['users'] = () => Promise.resolve([]);
   denials: Backend['denials'] = () => Promise.resolve([]);
   reloadUsers: Backend['reloadUsers'] = () => Promise.resolve(this.onReloadUsers());

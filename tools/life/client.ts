@@ -1,12 +1,16 @@
 // A client of one cluster's public API, logged in as its administrator.
+
+import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { Agent } from 'node:https';
+import type { IncomingMessage } from 'node:http';
+import { Agent, get } from 'node:https';
 import { bcryptCostMin } from '#auth/credentials.ts';
 import { hashPassword } from '#auth/hash-password.ts';
 import { type RequestOptions, sendRequest } from '#test/e2e/support/request.ts';
 import type { Machine } from './machine.ts';
 
 const timeoutMs = 20_000;
+const streamMsMax = 180_000;
 
 /** The fields of `/status` that the life test uses. */
 export interface Status {
@@ -19,6 +23,12 @@ export interface Status {
     readonly ranges: readonly { readonly timeline: number; readonly last_index: number }[];
   } | null;
   readonly alarms: readonly { readonly name: string; readonly message: string }[];
+}
+
+/** The last message of changes that a consumer has processed. */
+export interface ChangesPosition {
+  readonly history: string;
+  readonly index: number;
 }
 
 interface Results {
@@ -66,6 +76,21 @@ export class Client {
   async query(machine: Machine, sql: string): Promise<readonly number[] | undefined> {
     const reply = await this.#runSql(machine, '/db/query?level=none', sql);
     return reply?.results[0].values?.map(([value]) => value);
+  }
+
+  /** Opens the stream of changes, by default at its end. Unlike other requests, it may reject. */
+  async openChanges(machine: Machine, after?: ChangesPosition): Promise<IncomingMessage> {
+    const query = after === undefined ? '' : `?history=${after.history}`;
+    const request = get(`https://127.0.0.1:${machine.port}/db/changes${query}`, {
+      agent: this.#agent,
+      auth: `admin:${this.#password}`,
+      headers: after === undefined ? {} : { 'last-event-id': after.index },
+      signal: AbortSignal.timeout(streamMsMax),
+    });
+    // A later error also ends the response.
+    request.on('error', () => undefined);
+    const [response] = await once(request, 'response');
+    return response as IncomingMessage;
   }
 
   /** Returns whether the node has done it. */

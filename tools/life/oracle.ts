@@ -8,6 +8,7 @@ import type { AlarmName } from '#telemetry/alarms.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import type { AcknowledgedWrite, Application } from './application.ts';
 import type { Client } from './client.ts';
+import { Consumer } from './consumer.ts';
 import type { Machine } from './machine.ts';
 import type { Site } from './site.ts';
 import type { Terminal } from './terminal.ts';
@@ -25,6 +26,7 @@ export class Oracle {
   readonly #site: Site;
   readonly #application: Application;
   readonly #terminal: Terminal;
+  readonly #consumer = new Consumer();
 
   constructor(site: Site, application: Application, terminal: Terminal) {
     this.#site = site;
@@ -32,10 +34,14 @@ export class Oracle {
     this.#terminal = terminal;
   }
 
-  /** After a correct procedure, every voter and a restore have the writes, and no alarm remains. */
+  /**
+   * After a correct procedure, every voter, the mirror of a consumer of changes and a restore have
+   * the writes, and no alarm remains.
+   */
   async requireSafe(): Promise<void> {
     const write = await this.#application.nextWrite();
     for (const voter of this.#site.voters) await this.#requireRows(voter, write);
+    await this.#requireMirror(write);
     await this.#requireRestore(write);
     await this.#requireAlarmsToClear();
   }
@@ -88,6 +94,15 @@ export class Oracle {
     const fault = this.#application.findFault(ids, write);
     if (fault !== undefined) await this.#fail(`${voter.name} ${fault}`);
     this.#application.settle(ids, write);
+  }
+
+  async #requireMirror(write: AcknowledgedWrite): Promise<void> {
+    const { client, voters, renewer } = this.#site;
+    // Not `pick`, which would change the steps that a seed draws.
+    const voter = voters[write.id % voters.length] ?? renewer;
+    const ids = await this.#consumer.catchUp(client, voter, write.index);
+    const fault = this.#application.findFault(ids, write);
+    if (fault !== undefined) await this.#fail(`the mirror of a consumer at ${voter.name} ${fault}`);
   }
 
   async #requireRestore(write: AcknowledgedWrite): Promise<void> {

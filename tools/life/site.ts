@@ -91,6 +91,7 @@ export class Site {
     await first.run('init', '--name', first.name, '--advertise', '127.0.0.1', ...first.portOptions);
     const client = new Client(first);
     this.configureBackups(first);
+    first.configure('cdc.enabled', true);
     await first.start();
     return client;
   }

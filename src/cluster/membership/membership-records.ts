@@ -7,7 +7,13 @@ import type { ChangeOf } from '#cluster/peers/cluster-change.ts';
 import { CodedError } from '#errors.ts';
 import { clockSkewMsMax } from '#io/clock.ts';
 import { deniedMax, grantsMax, tombstonesMax } from '#protocol/cluster-record-codec.ts';
-import type { ClusterRecord, DeniedRecord, GrantRecord, MemberRecord } from '#protocol/member.ts';
+import {
+  type ClusterRecord,
+  type DeniedRecord,
+  firstStoreIdOf,
+  type GrantRecord,
+  type MemberRecord,
+} from '#protocol/member.ts';
 import { parseHostPort } from '#transport/peer-address.ts';
 
 /**
@@ -141,6 +147,7 @@ export const withMember = (
   const newMember = grant.readReplica ? { ...joiningNode, readReplica: true } : joiningNode;
   return {
     ...record,
+    firstStoreId: firstStoreIdOf(record),
     members: [...record.members, newMember].sort(byName),
     grants: record.grants.map((candidateGrant) =>
       candidateGrant === grant ? { ...grant, usedMs: nowMs, usedFrom: from } : candidateGrant,
@@ -236,6 +243,7 @@ export const withoutMember = (record: ClusterRecord, name: string): ClusterRecor
   const tombstones = [...record.tombstones, { name, storeId, keyPin }];
   return {
     ...record,
+    firstStoreId: firstStoreIdOf(record),
     members: record.members.filter((other) => other !== member),
     tombstones: tombstones.slice(-tombstonesMax),
   };

@@ -41,7 +41,7 @@ const addCorsHeaders = (reply: FastifyReply): void => {
   reply.headers({
     'access-control-allow-origin': reply.request.headers.origin,
     'access-control-expose-headers':
-      'X-Request-Id, X-RQLITE-SERVED-BY, X-Stockade-Warning, Retry-After',
+      'X-Request-Id, X-RQLITE-SERVED-BY, X-Stockade-Warning, X-Stockade-History, Retry-After',
     vary: 'Origin',
   });
 };

@@ -22,6 +22,7 @@ export const changesRoutes: FastifyPluginAsyncTypebox = async (app) => {
       errors: [
         'changes_off',
         'changes_gone',
+        'not_ready',
         'queue_full',
         'replica_differs',
         'timeout',
@@ -32,7 +33,7 @@ export const changesRoutes: FastifyPluginAsyncTypebox = async (app) => {
     },
     schema: {
       summary: 'Streams changed rows as server-sent events.',
-      querystring: querySchema('from', 'tables'),
+      querystring: querySchema('from', 'history', 'tables'),
       headers: Type.Object({ 'last-event-id': Type.Optional(lastEventId) }),
       response: { 200: textOf('The events.', 'text/event-stream') },
     },
@@ -45,6 +46,7 @@ const streamChanges = async (request: FastifyRequest, reply: FastifyReply): Prom
   const source = await request.server.services.changes.open({
     caller: callerOf(request),
     after: lastSeenIndex(request),
+    history: state.parameters.history,
     tables: state.parameters.tables,
   });
   // The server tolerates half-closed connections, but here that means the subscriber has left.
@@ -55,6 +57,7 @@ const streamChanges = async (request: FastifyRequest, reply: FastifyReply): Prom
   socket.once('end', disconnect);
   // nginx would otherwise hold events back until its buffer is full.
   reply.type('text/event-stream').header('x-accel-buffering', 'no');
+  reply.header('x-stockade-history', source.history);
   await sendStream(reply, source);
   socket.off('end', disconnect);
 };

@@ -13,27 +13,30 @@ import {
 import type { ChangesPage, ReadEntry } from '#protocol/changes.ts';
 import type { Sample } from '#telemetry/exposition.ts';
 import type { Caller } from './caller.ts';
-import { accepted } from './data-request.ts';
+import { accepted, defaultOptions } from './data-request.ts';
 
 export interface ChangeStreamRequest {
   readonly caller: Caller;
   /** Send changes after this log index. Undefined starts at the end of the log. */
   readonly after: number | undefined;
+  /** The history to which `after` belongs, if the client says. */
+  readonly history: string | undefined;
   /** The tables to include; empty for all. */
   readonly tables: readonly string[];
 }
 
-const formatEvent = ({ index, timeMs }: ReadEntry, events: readonly string[]): string =>
-  `id: ${index}\nevent: changes\ndata: {"index":${index},"commit_timestamp":${timeMs},` +
-  `"events":[${events.join(',')}]}\n\n`;
+const formatEvent = ({ index, timeMs }: ReadEntry, history: string, events: readonly string[]) =>
+  `id: ${index}\nevent: changes\ndata: {"index":${index},"history":"${history}",` +
+  `"commit_timestamp":${timeMs},"events":[${events.join(',')}]}\n\n`;
 
-const changesGone = (through: number): CodedError =>
-  new CodedError(
-    'changes_gone',
-    `changes up to entry ${through} are no longer retained on this node`,
-    {
-      hint: 'Read the tables again, then reconnect without "from", or raise cdc.retentionBytes.',
-    },
+const changesGone = (message: string): CodedError =>
+  new CodedError('changes_gone', message, {
+    hint: 'Reconnect without an ID, "from" and "history", and then read the tables again.',
+  });
+
+const noLongerRetained = (through: number): CodedError =>
+  changesGone(
+    `changes up to entry ${through} are no longer retained on this node (cdc.retentionBytes)`,
   );
 
 export class ChangeStreams {
@@ -49,8 +52,10 @@ export class ChangeStreams {
     this.#backend = backend;
   }
 
-  /** @throws CodedError `changes_off`, `changes_gone`, `queue_full`, `replica_differs` */
-  async open(request: ChangeStreamRequest): Promise<ByteSource> {
+  /**
+   * @throws CodedError `changes_off`, `changes_gone`, `not_ready`, `queue_full`, `replica_differs`
+   */
+  async open(request: ChangeStreamRequest): Promise<ByteSource & { readonly history: string }> {
     const { user } = request.caller;
     const userStreams = [...this.#openStreams].filter(({ caller }) => caller.user === user).length;
     // Other users cannot keep a user from its first stream.
@@ -68,10 +73,13 @@ export class ChangeStreams {
     try {
       // Polling past the end returns the retained range without any events.
       const range = await this.#poll(request, Number.MAX_SAFE_INTEGER);
+      const history = await this.#requireHistory(request.history);
       const after = request.after ?? range.storedIndex;
-      if (after < range.droppedIndex) throw changesGone(range.droppedIndex);
+      if (after < range.droppedIndex) throw noLongerRetained(range.droppedIndex);
+      if (after > range.storedIndex) await this.#requireInLog(after);
       const isOpen = (): boolean => !this.#closed && this.#openStreams.has(request);
-      return { bytes: undefined, chunks: this.#chunks(request, after, isOpen), release };
+      const chunks = this.#chunks(request, after, history, isOpen);
+      return { bytes: undefined, chunks, release, history };
     } catch (error) {
       release();
       throw error;
@@ -90,26 +98,51 @@ export class ChangeStreams {
     ];
   }
 
+  /** Returns the node's history. @throws CodedError `changes_gone` if it is not `expected` */
+  async #requireHistory(expected: string | undefined): Promise<string> {
+    const history = await this.#backend.changesHistory();
+    if (expected === undefined || expected === history) return history;
+    throw changesGone('the position is in another history: the cluster is new, or was recovered');
+  }
+
+  /** This node may only be lagging, so the leader decides whether the entry exists. */
+  async #requireInLog(index: number): Promise<void> {
+    if (index <= this.#backend.view.commitIndex) return;
+    const end = await this.#backend.readIndex('linearizable', defaultOptions.linearizableTimeoutMs);
+    if (end.kind === 'refused')
+      throw new CodedError('not_ready', `this node does not have entry ${index}: ${end.message}`);
+    // A read index can leave out entries that change no data.
+    if (index > Math.max(end.index, this.#backend.view.commitIndex))
+      throw changesGone(`entry ${index} is beyond the end of this cluster's log`);
+  }
+
   async *#chunks(
     request: ChangeStreamRequest,
     from: number,
+    history: string,
     isOpen: () => boolean,
   ): AsyncGenerator<Uint8Array> {
     let after = from;
+    let checkedTerm: number | undefined;
     const tableFilter = new Set(request.tables.map((table) => table.toLowerCase()));
     yield Buffer.from(`: changes after entry ${after}\nid: ${after}\n\n`);
     try {
       for (let sentMs = this.#nowMs(); isOpen(); ) {
         const { appliedIndex } = this.#backend.view;
         const batch = await this.#poll(request, after);
+        // A running node learns of a recovery through a new term.
+        if (checkedTerm !== this.#backend.view.term) {
+          checkedTerm = this.#backend.view.term;
+          await this.#requireHistory(history);
+        }
         const principal = request.caller.principal();
         if (principal?.may('changes') !== true) {
           request.caller.recordDenial('unauthenticated');
           throw new CodedError('unauthenticated', 'the login has changed or expired; reconnect');
         }
-        if (after < batch.droppedIndex) throw changesGone(batch.droppedIndex);
+        if (after < batch.droppedIndex) throw noLongerRetained(batch.droppedIndex);
         const text = batch.entries
-          .map((entry) => this.#visibleEvents(principal, tableFilter, entry))
+          .map((entry) => this.#visibleEvents(principal, tableFilter, entry, history))
           .join('');
         const hasAdvanced = batch.through > after;
         after = batch.through;
@@ -134,7 +167,12 @@ export class ChangeStreams {
   }
 
   /** The events of an entry that the user asked for and may read. */
-  #visibleEvents(principal: Principal, tableFilter: ReadonlySet<string>, entry: ReadEntry): string {
+  #visibleEvents(
+    principal: Principal,
+    tableFilter: ReadonlySet<string>,
+    entry: ReadEntry,
+    history: string,
+  ): string {
     const events = entry.events.flatMap(({ table, head, images }) => {
       // A gap cannot be recognized by its empty table name, because '' is a valid name.
       if (!head.startsWith('"op":"GAP"')) {
@@ -145,7 +183,7 @@ export class ChangeStreams {
       return [`{${head}${images}}`];
     });
     this.#eventsSent += events.length;
-    return events.length === 0 ? '' : formatEvent(entry, events);
+    return events.length === 0 ? '' : formatEvent(entry, history, events);
   }
 
   async #poll({ caller }: ChangeStreamRequest, after: number): Promise<ChangesPage> {

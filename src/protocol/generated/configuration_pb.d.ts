@@ -66,6 +66,7 @@ export interface ClusterRecord {
   origin: ArchiveOrigin | null;
   dataFormat: number;
   joinSettings: string;
+  firstStoreId: string;
 }
 
 export declare const ClusterRecordSchema: Schema<ClusterRecord>;

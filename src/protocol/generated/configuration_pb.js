@@ -205,6 +205,11 @@ const descriptor = {
          "type": "string",
          "id": 10,
          "protoName": "join_settings"
+        },
+        "firstStoreId": {
+         "type": "string",
+         "id": 11,
+         "protoName": "first_store_id"
         }
        }
       },

@@ -58,6 +58,7 @@ export const apiServerChecks: ChildChecks<ApiService, NodeService & HostService>
     stepDown: shapeOf(fields({ to: text, waitMs: timeMs })),
     snapshot: shapeOf(amount),
     removeMember: shapeOf(text),
+    changesHistory: ignored,
     reap: ignored,
     consistency: shapeOf(fields({ check: flag, waitMs: timeMs })),
     noteSlowReads: ignored,

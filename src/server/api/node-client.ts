@@ -243,6 +243,8 @@ export class ApiServerBackend implements Backend {
   removeMember: Backend['removeMember'] = (name) => this.#node.removeMember(name);
 
   users: Backend['users'] = () => this.#node.users();
+  changesHistory: Backend['changesHistory'] = () => this.#node.changesHistory();
+
   denials: Backend['denials'] = () => this.#node.denials();
   reap: Backend['reap'] = () => this.#node.reap();
   reloadUsers: Backend['reloadUsers'] = (requestId) => this.#node.reloadUsers(requestId);

@@ -2,6 +2,7 @@
 
 import { type AuditLog, createChildRecorder } from '#audit/audit-log.ts';
 import type { UserEntry } from '#auth/auth-file-schema.ts';
+import { historyOf } from '#cdc/history.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError, messageOf } from '#errors.ts';
 import type { BackendProposal, ReapReply, SnapshotReply } from '#http/backend.ts';
@@ -82,6 +83,8 @@ export const createNodeService = (
     if (result.kind === 'refused') return result;
     return { kind: 'index', index: sequencer.readableIndex(result.index) };
   },
+
+  changesHistory: () => historyOf(node.members.latest.record, node.raft.softState.term),
 
   /** Passes an encoded ForwardRequest on, and returns its encoded ForwardReply. */
   forward: (forward: Forward) => forwardRequest(node, apiServers, forward),

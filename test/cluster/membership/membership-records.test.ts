@@ -1,6 +1,7 @@
 // Transformations of the cluster record and their errors.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { historyOf } from '#cdc/history.ts';
 import {
   asVoter,
   withAddresses,
@@ -10,7 +11,13 @@ import {
   withoutDenied,
   withoutMember,
 } from '#cluster/membership/membership-records.ts';
-import { deniedMax, grantsMax, tombstonesMax } from '#protocol/cluster-record-codec.ts';
+import {
+  decodeClusterRecord,
+  deniedMax,
+  encodeClusterRecord,
+  grantsMax,
+  tombstonesMax,
+} from '#protocol/cluster-record-codec.ts';
 import { type ClusterRecord, type GrantRecord, noClusterRecord } from '#protocol/member.ts';
 
 const nowMs = 1_800_000_000_000;
@@ -39,6 +46,18 @@ const granted = withGrants(singleNode, [grantOf('n2')], nowMs);
 const joined = withMember(granted, 'key of n2', memberOf('n2'), at);
 
 const denied = (message: RegExp) => ({ code: 'permission_denied', message });
+
+test('the history of changes outlasts every member, but not a recovery or a new cluster', () => {
+  const history = historyOf(singleNode, 1);
+  const invited = withGrants(singleNode, [grantOf('a')], nowMs);
+  const grown = withMember(invited, 'key of a', memberOf('a'), at);
+  const bootstrapped = { ...singleNode, members: joined.members };
+  for (const record of [grown, withoutMember(grown, 'n1'), withoutMember(bootstrapped, 'n1')])
+    assert.equal(historyOf(decodeClusterRecord(encodeClusterRecord(record)), 7), history);
+  assert.notEqual(historyOf(singleNode, 2 ** 32), history);
+  const createdAgain = { ...singleNode, members: [{ ...memberOf('n1'), storeId: 'new disk' }] };
+  assert.notEqual(historyOf(createdAgain, 1), history);
+});
 
 test('adding a member consumes its grant in the same record', () => {
   assert.deepEqual(

@@ -96,6 +96,7 @@ test('a stream delivers earlier and later changes, and can be resumed', async (t
     { ...second, commit_timestamp: 0 },
     {
       index: second?.index,
+      history: 'local',
       commit_timestamp: 0,
       events: [
         {
@@ -163,6 +164,22 @@ test('a stream is refused if capture is off or its start is no longer retained',
     const response = await apiServer.send('GET', '/db/changes', { user: 'only-changes', headers });
     assert.equal(response.status, 400, lastEventId);
   }
+});
+
+test('a position in another history or beyond the log is gone, but not one that this node lags behind', async (t) => {
+  const apiServer = await openWithCapture(t);
+  const { backend } = apiServer;
+  for (const query of ['from=1&history=other', 'from=100', 'from=100&history=local']) {
+    const { text } = await apiServer.send('GET', `/db/changes?${query}`, { user: 'admin' });
+    assert.match(text, /"code":"changes_gone"/);
+  }
+  backend.readIndex = async () => ({ kind: 'index', index: 99 });
+  const stream = open(t, apiServer, '/db/changes?from=100&history=local');
+  await until(() => stream.status() === 200);
+  backend.changesHistory = async () => 'recovered';
+  backend.viewOverrides = { term: 2 ** 32 };
+  await until(stream.isClosed);
+  assert.match(stream.text(), /"code":"changes_gone"/);
 });
 
 test('ID-02 a stream ends when its user is removed, and all end with the API server', async (t) => {

@@ -75,6 +75,7 @@ export const openBackups = ({
   });
   return {
     archiver,
+    scheduled,
     sharing,
     watch,
     /** The sections of `/status`. */

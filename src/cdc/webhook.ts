@@ -77,6 +77,11 @@ export class Webhook {
     });
   }
 
+  /** The receiver has all changes up to this entry. Undefined if no webhook is configured. */
+  get deliveredIndex(): number | undefined {
+    return this.#options.webhook && this.#highWater;
+  }
+
   /** Has the sender read its secrets again. It does not wait, because their disk may hang. */
   reload(): void {
     if (this.#sender?.isRunning !== true) return;

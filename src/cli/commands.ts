@@ -15,6 +15,7 @@ import { maintenanceCommands } from './client/maintenance-commands.ts';
 import { topCommand } from './client/top-command.ts';
 import { denyCommand } from './cluster/deny-command.ts';
 import { membershipCommands } from './cluster/membership-commands.ts';
+import { purgeCommand } from './cluster/purge-command.ts';
 import { statusCommands } from './cluster/status-commands.ts';
 import { importCommand } from './import-command.ts';
 import { recoverCommand } from './recover-command.ts';
@@ -57,6 +58,7 @@ export const commands: readonly CommandUnknownOpts[] = [
   restoreCommand,
   backupsCommand,
   historyCommand,
+  purgeCommand,
   importCommand,
   ...maintenanceCommands,
   topCommand,

@@ -1,8 +1,9 @@
 // Asynchronous file operations: streams, small text files and fsync.
 import { createReadStream, rmdir } from 'node:fs';
-import { chmod, open, readFile, realpath, stat, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { chmod, open, readdir, readFile, realpath, rm, stat, writeFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
 import type { Readable } from 'node:stream';
+import { systemErrorCode } from './file-system.ts';
 
 const privateMode = 0o600;
 
@@ -18,6 +19,27 @@ export const syncPath = async (path: string): Promise<void> => {
  */
 export const whenWritable = (directory: string, done: () => void): void =>
   rmdir(join(directory, 'no such file'), () => done());
+
+/** Durably removes a file or a directory with all that it holds, if it exists. */
+export const removeTree = async (path: string): Promise<void> => {
+  await rm(path, { recursive: true, force: true });
+  await syncPath(dirname(path));
+};
+
+/** The paths of the regular files below a directory. Rejects with a system error. */
+export const filesBelow = async (directory: string): Promise<readonly string[]> => {
+  const entries = await readdir(directory, { withFileTypes: true }).catch((error: unknown) => {
+    if (systemErrorCode(error) === 'ENOENT') return [];
+    throw error;
+  });
+  const paths: string[] = [];
+  for (const entry of entries) {
+    const path = join(directory, entry.name);
+    if (entry.isDirectory()) paths.push(...(await filesBelow(path)));
+    else if (entry.isFile()) paths.push(path);
+  }
+  return paths;
+};
 
 /** Returns a read stream and the file's size. Rejects with a system error. */
 export const openStream = async (

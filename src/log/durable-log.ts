@@ -69,6 +69,12 @@ export interface DurableLog {
    * are applied and durable in the database.
    */
   compact(index: LogIndex): void;
+  /**
+   * Continues in a new file of zeros, and returns the last durable index before that file. Unless
+   * the log is reopened first, compacting to that index leaves no byte of the earlier entries in
+   * any file. Rejects with CodedError `disk_full`.
+   */
+  seal(): Promise<LogIndex>;
   /** Pauses or resumes writing, to leave the remaining disk space to the database. */
   hold(held: boolean): void;
   /** Closes the log after queued appends are written. Does not wait if the disk is full. */

@@ -47,6 +47,8 @@ export class LogClient implements DurableLog {
   #inFlight: readonly PendingAppend[] = [];
   #queue: PendingAppend[] = [];
   readonly #reads = new Map<number, ReadRequest>();
+  /** The thread answers them in order. */
+  readonly #seals: PromiseWithResolvers<LogIndex>[] = [];
   #lastRequestId = 0;
   #isDiskFull = false;
   #held = false;
@@ -99,6 +101,14 @@ export class LogClient implements DurableLog {
     if (this.#failure === undefined) this.#post({ kind: 'compact', index });
   }
 
+  seal(): Promise<LogIndex> {
+    if (this.#failure !== undefined) return Promise.reject(this.#failure);
+    const sealed = Promise.withResolvers<LogIndex>();
+    this.#seals.push(sealed);
+    this.#post({ kind: 'seal' });
+    return sealed.promise;
+  }
+
   hold(held: boolean): void {
     this.#held = held;
     if (this.#failure !== undefined || this.#terminated) return;
@@ -130,6 +140,12 @@ export class LogClient implements DurableLog {
       case 'unreadable':
         this.#takeRead(message.request)?.reject(deserializeError(message.error));
         break;
+      case 'sealed':
+        this.#seals.shift()?.resolve(message.index);
+        break;
+      case 'not-sealed':
+        this.#seals.shift()?.reject(deserializeError(message.error));
+        break;
       case 'failed':
         this.fail(deserializeError(message.error));
         break;
@@ -149,6 +165,7 @@ export class LogClient implements DurableLog {
     this.#failure = error;
     for (const read of this.#reads.values()) read.reject(error);
     this.#reads.clear();
+    for (const seal of this.#seals.splice(0)) seal.reject(error);
     this.#terminate();
     this.#events.onFailed(error);
   }

@@ -62,6 +62,9 @@ export class LogService {
         case 'compact':
           log.compact(message.index);
           break;
+        case 'seal':
+          this.#seal(log);
+          break;
         case 'close':
           this.#close();
           this.#send({ kind: 'closed' }, []);
@@ -84,6 +87,15 @@ export class LogService {
       this.#cancelRetry = this.#timers.after(fullDiskRetryMs, () =>
         this.#catchFailure(() => this.#write(log, payload)),
       );
+    }
+  }
+
+  #seal(log: SegmentedLog): void {
+    try {
+      this.#send({ kind: 'sealed', index: log.seal() }, []);
+    } catch (error) {
+      if (!(error instanceof CodedError && error.code === 'disk_full')) throw error;
+      this.#send({ kind: 'not-sealed', error: serializeError(error) }, []);
     }
   }
 

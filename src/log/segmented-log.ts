@@ -47,6 +47,8 @@ export class SegmentedLog {
   #active: ActiveSegment;
   #nextFrame: number;
   #failed = false;
+  /** The segments up to this number are deleted instead of reused. */
+  #sealedNumber = 0;
 
   /**
    * Opens or creates a log.
@@ -92,13 +94,7 @@ export class SegmentedLog {
    *   is fatal.
    */
   append(payload: Uint8Array): number {
-    invariant(!this.#failed, 'nothing is written to a log that has failed');
-    try {
-      return this.#append(payload);
-    } catch (error) {
-      if (!(error instanceof CodedError && error.code === 'disk_full')) this.#failed = true;
-      throw error;
-    }
+    return this.#write(() => this.#append(payload));
   }
 
   /**
@@ -118,6 +114,20 @@ export class SegmentedLog {
       this.#failed = true;
       throw error;
     }
+  }
+
+  /**
+   * See `DurableLog.seal`.
+   *
+   * @throws CodedError `disk_full`, after which the log is still usable. Any other error is fatal.
+   */
+  seal(): LogIndex {
+    this.#write(() => {
+      this.#sealedNumber = this.#active.segment.number;
+      this.#spares.removeAll();
+      this.#rotate(0);
+    });
+    return this.#state.terms.lastIndex;
   }
 
   /** Whether `prepare` or `reclaimSpace` has anything to do. */
@@ -157,6 +167,16 @@ export class SegmentedLog {
     this.#compacted.close();
     this.#spares.close();
     this.#active.file.close();
+  }
+
+  #write<Result>(work: () => Result): Result {
+    invariant(!this.#failed, 'nothing is written to a log that has failed');
+    try {
+      return work();
+    } catch (error) {
+      if (!(error instanceof CodedError && error.code === 'disk_full')) this.#failed = true;
+      throw error;
+    }
   }
 
   #append(payload: Uint8Array): number {
@@ -260,7 +280,8 @@ export class SegmentedLog {
       const oldest = this.#segments.oldestWithin(index);
       if (oldest === undefined) return;
       const path = join(directory, segmentNameOf(oldest.segment.number));
-      if (oldest.segment.bytes === segmentBytes && this.#spares.hasCapacity)
+      const isSealed = oldest.segment.number <= this.#sealedNumber;
+      if (!isSealed && oldest.segment.bytes === segmentBytes && this.#spares.hasCapacity)
         this.#spares.reuse(path);
       else {
         // Freeing the space at once would delay appends by 0.4 ms per MB.

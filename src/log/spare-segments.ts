@@ -59,6 +59,11 @@ export class SpareSegments {
     this.#files.remove(partial.path);
   }
 
+  /** Removes all spares, because those that were segments still hold their entries. */
+  removeAll(): void {
+    for (const path of this.#ready.splice(0)) this.#files.remove(path);
+  }
+
   /**
    * The path of a file of at least `bytes`; call `untrack` or `discard` for it afterwards.
    */

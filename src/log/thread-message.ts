@@ -14,6 +14,7 @@ export type ToLogThread =
       readonly bytesMax: number;
     }
   | { readonly kind: 'compact'; readonly index: LogIndex }
+  | { readonly kind: 'seal' }
   | { readonly kind: 'close' };
 
 /** An error as plain data, for posting between threads. */
@@ -36,6 +37,8 @@ export type FromLogThread =
   | { readonly kind: 'full' }
   | { readonly kind: 'entries'; readonly request: number; readonly entries: Uint8Array }
   | { readonly kind: 'unreadable'; readonly request: number; readonly error: SerializedError }
+  | { readonly kind: 'sealed'; readonly index: LogIndex }
+  | { readonly kind: 'not-sealed'; readonly error: SerializedError }
   | { readonly kind: 'failed'; readonly error: SerializedError }
   | { readonly kind: 'closed' };
 

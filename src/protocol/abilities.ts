@@ -7,6 +7,8 @@ export const abilities = [
   'transaction-batons',
   // Since 1.4: `tables.schema` in the auth file.
   'schema-rule',
+  // Since 1.4: the steps of `stockade purge`.
+  'purge',
 ] as const;
 
 export type Ability = (typeof abilities)[number];

@@ -61,6 +61,9 @@ const keyPattern = new RegExp(`^[\\x21-\\x7e]{1,${keyCharactersMax}}$`);
 /** A key is 1 to 128 printable ASCII characters without spaces. */
 export const isIdempotencyKey = (text: string): boolean => keyPattern.test(text);
 
+/** Begins the keys of the empty requests with which a purge evicts expired keys. */
+export const purgeKeyPrefix = 'purge-';
+
 /** The statements of one request, as proposed to the log. */
 export interface Command extends Sql {
   /** Whether the statements run in one transaction. */

@@ -144,6 +144,16 @@ export class LogCompactor {
     return commands > 0;
   }
 
+  /**
+   * Discards the entries up to `index`, without regard to the trailing window. Returns false, and
+   * discards nothing, while any of them is needed. Rejects without a writer.
+   */
+  async discardThrough(index: LogIndex): Promise<boolean> {
+    const durable = await this.#options.supervisor.durableIndex();
+    if (index > Math.min(durable, this.#appliedIndex, this.#neededIndex())) return false;
+    return this.#discard(index);
+  }
+
   async #compact(): Promise<void> {
     if (this.#isSyncingDatabase) return;
     this.#isSyncingDatabase = true;
@@ -157,29 +167,40 @@ export class LogCompactor {
 
   #compactTo(durable: number, trailingEntries: number): void {
     const index = Math.min(durable, this.#discardableIndex(trailingEntries));
-    if (index <= this.#compactedIndex) return;
+    if (index > this.#compactedIndex) this.#discard(logIndex(index));
+  }
+
+  #discard(index: LogIndex): boolean {
     // Until the configuration is in its file, the log has the only copy of the members and users.
-    if (!this.#options.configurations.flush()) return;
-    this.#compactedIndex = index;
-    this.#samples = this.#samples.filter((sample) => sample.index >= index);
-    // Tell the core first, so that it does not request entries that are being deleted.
-    this.#options.raft.compacted(logIndex(index));
-    this.#options.log.compact(logIndex(index));
+    if (!this.#options.configurations.flush()) return false;
+    if (index > this.#compactedIndex) {
+      this.#compactedIndex = index;
+      this.#samples = this.#samples.filter((sample) => sample.index >= index);
+      // Tell the core first, so that it does not request entries that are being deleted.
+      this.#options.raft.compacted(index);
+    }
+    this.#options.log.compact(index);
+    return true;
+  }
+
+  /** A holder or an active follower needs the entries after this one. Infinity if none does. */
+  #neededIndex(): number {
+    const { raft, holders } = this.#options;
+    let index = Math.min(...holders.flatMap(({ heldIndex }) => heldIndex ?? []));
+    for (const { match, isActive, needsSnapshot } of raft.followers) {
+      if (isActive && !needsSnapshot && match < index) index = match;
+    }
+    return index;
   }
 
   /** The highest index that is no longer needed, or exceeds the hard limit. */
   #discardableIndex(trailingEntries: number): number {
-    const { raft, settings, holders } = this.#options;
+    const { settings } = this.#options;
     const windowStartIndex = Math.max(
       this.#appliedIndex - trailingEntries,
       this.#indexBeforeLastBytes(this.#windowBytes()),
     );
-    // Infinity if no entry is needed.
-    let neededIndex = Math.min(...holders.flatMap(({ heldIndex }) => heldIndex ?? []));
-    for (const { match, isActive, needsSnapshot } of raft.followers) {
-      if (isActive && !needsSnapshot && match < neededIndex) neededIndex = match;
-    }
-    const unneededIndex = Math.min(windowStartIndex, neededIndex);
+    const unneededIndex = Math.min(windowStartIndex, this.#neededIndex());
     const overLimitIndex = this.#indexBeforeLastBytes(neededBytesFactor * settings.trailingBytes);
     return Math.max(unneededIndex, overLimitIndex);
   }

@@ -142,7 +142,8 @@ export class Maintenance {
   }
 }
 
-const errorMessageOf = (reply: WriteReply): string | undefined => {
+/** Why a command of the node itself has failed, if it has. */
+export const errorMessageOf = (reply: WriteReply): string | undefined => {
   if (reply.kind === 'refused') return reply.message;
   const { outcome } = reply;
   if (outcome.kind === 'results' && outcome.error === '') return undefined;

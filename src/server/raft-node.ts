@@ -503,6 +503,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     startedMs: clock.wallMs(),
     alarms,
     raft,
+    raftLog,
     driver,
     raftClock,
     members,

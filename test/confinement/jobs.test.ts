@@ -279,7 +279,12 @@ const postChanges = async (t: TestContext, directory: string): Promise<void> => 
   writeFileSync(ca, sink.ca);
   const { cdc } = configWith({ 'cdc.enabled': 'true', 'cdc.endpoint': sink.url, 'cdc.tls.ca': ca });
   await withTransfer('#cdc/sender-main.ts', async ({ calls }: Job<SenderService>) => {
-    await calls.start({ directory, node: 'n1', history: 'h1', webhook: { ...cdc, endpoint: sink.url } });
+    await calls.start({
+      directory,
+      node: 'n1',
+      history: 'h1',
+      webhook: { ...cdc, endpoint: sink.url },
+    });
     await eventually('the row is posted', async () => sink.requests.length > 0);
   });
 };

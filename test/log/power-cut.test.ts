@@ -99,6 +99,7 @@ type Step =
   | { readonly kind: 'snapshot'; readonly ahead: number }
   | { readonly kind: 'compact'; readonly back: number }
   | { readonly kind: 'prepare' }
+  | { readonly kind: 'seal' }
   | { readonly kind: 'reopen' }
   | { readonly kind: 'crash' }
   | { readonly kind: 'cut'; readonly after: number; readonly seed: number };
@@ -138,6 +139,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   },
   { weight: 2, arbitrary: fc.record({ kind: fc.constant('compact' as const), back: fc.nat(6) }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('prepare' as const) }) },
+  { weight: 1, arbitrary: fc.record({ kind: fc.constant('seal' as const) }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('reopen' as const) }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('crash' as const) }) },
   {
@@ -200,6 +202,7 @@ const appendFrom = (item: Step, model: Model): LogAppend | undefined => {
     }
     case 'compact':
     case 'prepare':
+    case 'seal':
     case 'reopen':
     case 'crash':
     case 'cut':
@@ -237,8 +240,8 @@ const run = (steps: readonly Step[]): number => {
       opened.log.compact(logIndex(compactIndex));
       return;
     }
-    if (item.kind === 'prepare') {
-      opened.log.prepare();
+    if (item.kind === 'prepare' || item.kind === 'seal') {
+      opened.log[item.kind]();
       return;
     }
     const append = appendFrom(item, model);
@@ -308,6 +311,7 @@ test('a power failure at any step of rotation, compaction, reuse or a snapshot l
     { kind: 'prepare' },
     { kind: 'truncate', back: 3, count: 2 },
     { kind: 'append', count: 1, bytes: 5000, newTerm: true },
+    { kind: 'seal' },
     { kind: 'snapshot', ahead: 10 },
     ...fill,
     { kind: 'reopen' },

@@ -39,6 +39,25 @@ const threeEntries = () => {
   return { disk, bytes, header, next };
 };
 
+test('sealed entries survive in no spare or reused segment', () => {
+  const disk = new SimulatedDisk();
+  const opened = openSimulatedLog(disk);
+  const data = Buffer.alloc(500, 'secret');
+  for (let index = 1; index <= 100; index++) {
+    opened.append({ entries: [{ ...entryAt(index), data }] });
+    opened.log.compact(logIndex(index - 1));
+  }
+  const hasSecret = (name: string) =>
+    Buffer.from(disk.bytesOf(`${directory}/${name}`)).includes('secret');
+  assert.ok(disk.list(directory).some((name) => name.endsWith('.spare') && hasSecret(name)));
+  const sealedIndex = opened.log.seal();
+  opened.append({ entries: [entryAt(101)] });
+  opened.log.compact(sealedIndex);
+  assert.deepEqual(disk.list(directory).filter(hasSecret), []);
+  const { compactedIndex, lastIndex } = openSimulatedLog(disk).log.recovered;
+  assert.deepEqual([compactedIndex, lastIndex], [100, 101]);
+});
+
 test('unrelated files are left alone', () => {
   const { disk } = threeEntries();
   const unrelated = ['notes.txt', '1.log', `${'9'.repeat(20)}.log`, `${'0'.repeat(19)}1.log.old`];

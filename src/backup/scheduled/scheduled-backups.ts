@@ -49,6 +49,7 @@ export class ScheduledBackups {
   readonly #successes = { stored: 0, unchanged: 0 };
   /** The backup that was the newest when the watch last asked for another. */
   #insufficient = '';
+  #requiredIndex = 0;
   #progress: (Partial<BackupProgress> & { readonly pid: number }) | null = null;
   #lastStored: StoredBackup | undefined;
   /** The time of the newest backup in the store; 0 if unknown. */
@@ -73,6 +74,12 @@ export class ScheduledBackups {
       if (replaced) this.#task.runBy(0);
     });
     watch.on('repair', (newest) => this.#repair(newest));
+  }
+
+  /** Starts a backup, unless the newest has this entry. A failure is retried as usual. */
+  backUpThrough(index: number): void {
+    this.#requiredIndex = index;
+    this.#task.runNow();
   }
 
   /** The section of `/status`. Every key is always present. */
@@ -133,6 +140,7 @@ export class ScheduledBackups {
       ...identity(),
       timeline: archiver.timeline ?? 0,
       appliedIndex: feed.settledIndex,
+      requiredIndex: this.#requiredIndex,
       insufficient: this.#insufficient,
     };
     const store = this.#options.store();

@@ -54,6 +54,8 @@ export interface BackupTask extends ArchiveIdentity {
   readonly intervalMs: number;
   /** If the newest backup has this name, another is taken although none is due. */
   readonly insufficient?: string;
+  /** So it is if the newest backup ends before this entry. */
+  readonly requiredIndex?: number;
 }
 
 export type BackupPhase = 'checking' | 'copying' | 'sending' | 'verifying' | 'pruning';
@@ -205,6 +207,7 @@ class BackupTaker {
     const isUsable =
       base?.name === last.name &&
       last.name !== insufficient &&
+      last.index >= (this.#task.requiredIndex ?? 0) &&
       last.load === state.load &&
       last.engine === state.engine &&
       String(last.recipients) === String(recipients);

@@ -1,7 +1,6 @@
 // Lets the operator verify a joining node's key by comparing fingerprints on two screens.
 
-import { createInterface } from 'node:readline/promises';
-import { unescaped } from '#command-line/escaped-output.ts';
+import { confirm } from '#cli/confirm.ts';
 import { CodedError } from '#errors.ts';
 
 /** @throws CodedError `permission_denied` unless the operator enters "yes" */
@@ -13,13 +12,8 @@ export const confirmFingerprint = async ({
   /** SHA-256 of the key, hexadecimal. */
   readonly keyPin: string;
 }): Promise<void> => {
-  const terminal = createInterface({ input: process.stdin, output: unescaped(process.stderr) });
-  const question = `Does the screen of ${name} show this fingerprint?\n  ${fingerprintOf(keyPin)}\nyes or no: `;
-  // End of input counts as "no".
-  const endOfInput = new Promise<string>((resolve) => terminal.once('close', () => resolve('no')));
-  const reply = await Promise.race([terminal.question(question), endOfInput]);
-  terminal.close();
-  if (reply.trim().toLowerCase() === 'yes') return;
+  const question = `Does the screen of ${name} show this fingerprint?\n  ${fingerprintOf(keyPin)}`;
+  if (await confirm(question)) return;
   throw new CodedError('permission_denied', `the fingerprint of ${name} was not confirmed`, {
     hint: 'The token may have leaked. Create a new one.',
   });

@@ -14,6 +14,7 @@ import { CallBudget } from './call-budget.ts';
 import { clusterChangeSchema, memberSchema } from './cluster-change.ts';
 import { overviewSchema } from './overview-message.ts';
 import { profileSchema } from './profile-message.ts';
+import { purgeResultSchema, purgeStepSchema } from './purge-messages.ts';
 
 interface PeerMethod {
   /** Its number on the wire. */
@@ -181,6 +182,8 @@ export const peerCalls = {
   overview: define(47, none, overviewSchema),
   /** From a voter: cancel the request with this ID, and say what was found. */
   kill: define(48, text(256), Type.Enum(['killed', 'unknown', 'proposed', 'forwarded'])),
+  /** From a voter: take this step of a purge. */
+  purge: define(49, purgeStepSchema, purgeResultSchema),
   /** From the leader: the webhook has received the changes up to this index. */
   changesSent: define(14, count(), none),
   /** To the leader: how far it has archived the log. */

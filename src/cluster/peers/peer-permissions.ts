@@ -69,6 +69,7 @@ const calls: Rows<keyof typeof peerCalls> = {
   exchangeProfiles: voters,
   overview: voters,
   kill: voters,
+  purge: voters,
   prepareCheck: voters,
   collectCheck: voters,
   requestQuarantine: voters,

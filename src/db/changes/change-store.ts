@@ -10,6 +10,7 @@ import {
 import { ensureDirectory, fileBytes, syncFile } from '#db/storage/database-files.ts';
 import type { WalPosition } from '#db/storage/wal-tail.ts';
 import { resyncWal } from '#db/storage/write-ahead-log.ts';
+import { CodedError } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { refuseNewerFormat } from '#version.ts';
 import { type ChangeEvent, eventBytes } from './change-event.ts';
@@ -68,6 +69,10 @@ const createTablesSql = `
     images TEXT NOT NULL,
     PRIMARY KEY (entry, number)
   ) STRICT;`;
+
+/** As `eventBytes`. */
+const eventBytesSql = `${eventOverheadBytes} + octet_length(table_name) + octet_length(head)
+  + octet_length(images)`;
 
 /** The events of one node. */
 export class ChangeStore {
@@ -138,15 +143,21 @@ export class ChangeStore {
 
   /** Stores the events of entries and the position after them, atomically. */
   append(entries: readonly EntryEvents[], position: StoredPosition): void {
-    const before = this.#bytes;
-    try {
-      this.#engine.execute('BEGIN IMMEDIATE');
+    this.#inTransaction(() => {
       for (const entry of entries) this.#insertEntry(entry);
       if (this.#bytes > this.#bytesMax) this.#dropOldest();
       const { generation, salts, frames, index } = position;
       this.#updatePosition.run({
         anonymous: [generation, salts, frames, index, this.#bytes],
       });
+    });
+  }
+
+  #inTransaction(work: () => void): void {
+    const before = this.#bytes;
+    try {
+      this.#engine.execute('BEGIN IMMEDIATE');
+      work();
       this.#engine.execute('COMMIT');
     } catch (thrown) {
       this.#bytes = before;
@@ -167,8 +178,7 @@ export class ChangeStore {
   #dropOldest(): void {
     const target = this.#bytesMax * (1 - evictedFraction);
     const oldest = this.#engine.prepare(
-      `SELECT entry, sum(${eventOverheadBytes} + octet_length(table_name) + octet_length(head)
-        + octet_length(images)) FROM events GROUP BY entry ORDER BY entry`,
+      `SELECT entry, sum(${eventBytesSql}) FROM events GROUP BY entry ORDER BY entry`,
     );
     let lastDropped = 0;
     for (const [entry, bytes] of oldest.iterate(noBindings, false)) {
@@ -176,10 +186,37 @@ export class ChangeStore {
       lastDropped = Number(entry);
       this.#bytes -= Number(bytes);
     }
+    this.#deleteThrough(lastDropped);
+  }
+
+  #deleteThrough(lastDropped: number): void {
     this.#engine.prepare('DELETE FROM events WHERE entry <= ?').run({ anonymous: [lastDropped] });
     this.#engine
       .prepare('UPDATE position SET dropped_index = max(dropped_index, ?)')
       .run({ anonymous: [lastDropped] });
+  }
+
+  /**
+   * Drops the events up to entry `index`, and rewrites the files so that no byte of them is left. A
+   * consumer that has all of those events can still resume.
+   *
+   * @throws SQLite errors; CodedError `timeout` if a reader keeps the WAL from being emptied
+   */
+  erase(index: number): void {
+    const engine = this.#engine;
+    const [dropped] = engine
+      .prepare(`SELECT max(entry), total(${eventBytesSql}) FROM events WHERE entry <= ?`)
+      .all({ anonymous: [index] }, false);
+    const [lastDropped = 0, bytes = 0] = dropped?.map(Number) ?? [];
+    this.#inTransaction(() => {
+      this.#deleteThrough(lastDropped);
+      this.#bytes -= bytes;
+      engine.prepare('UPDATE position SET bytes = ?').run({ anonymous: [this.#bytes] });
+    });
+    engine.execute('VACUUM');
+    const isBusy = engine.value('PRAGMA wal_checkpoint(TRUNCATE)') !== 0;
+    if (isBusy) throw new CodedError('timeout', 'a reader still uses the old changes');
+    syncFile(`${this.#path}-wal`, this.#files);
   }
 
   /** Records delivery up to this entry. The mark never decreases and is not synced. */

@@ -30,6 +30,8 @@ export interface OpenCapture {
   sync(): void;
   /** Records delivery up to this entry. */
   noteHighWater(index: number): void;
+  /** See `ChangeStore.erase`. */
+  erase(index: number): void;
   metrics(): CaptureMetrics;
   /** Call this after closing the database. */
   close(): void;
@@ -57,6 +59,7 @@ export const openCapture = (
   const store = ChangeStore.open(dataDirectory, appliedIndex, retainedBytes, files);
   const openFiles = [files.open(database, 'read'), files.open(writeAheadLog, 'read')] as const;
   const common = {
+    erase: (index: number) => store.erase(index),
     noteHighWater: (index: number) => {
       try {
         store.noteHighWater(index);

@@ -110,6 +110,12 @@ export class LoadStore {
     return hash.digest().equals(step.digest) ? undefined : 'the chunks do not match the upload';
   }
 
+  /** The load whose chunks are stored, if any. Its ID is hexadecimal. */
+  unfinished(clusterTimeMs: number): { id: string; isRunning: boolean } | undefined {
+    const active = this.#active();
+    return active && { id: active.id, isRunning: isRecent(active, clusterTimeMs) };
+  }
+
   /** Total size of the chunks. */
   get bytes(): number {
     return this.#active()?.bytes ?? 0;

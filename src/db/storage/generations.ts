@@ -57,6 +57,12 @@ export const uploadsDirectory = (dataDirectory: string): string => join(dataDire
 /** Where backups are made. */
 export const backupsDirectory = (dataDirectory: string): string => join(dataDirectory, 'backups');
 
+/** All directories in which jobs keep their copies of the database. */
+export const workingDirectories = (dataDirectory: string): readonly string[] =>
+  [snapshotsDirectory, incomingDirectory, loadingDirectory, uploadsDirectory, backupsDirectory].map(
+    (directoryIn) => directoryIn(dataDirectory),
+  );
+
 /** Removes the contents of a directory, if it exists. */
 export const clearDirectory = (path: string, files: FileSystem): void => {
   if (files.status(path) === undefined) return;
@@ -190,12 +196,9 @@ export const removeLeftovers = (
   files: FileSystem,
 ): number => {
   if (includeTemporary) {
-    clearDirectory(snapshotsDirectory(dataDirectory), files);
-    clearDirectory(incomingDirectory(dataDirectory), files);
-    clearDirectory(loadingDirectory(dataDirectory), files);
-    clearDirectory(uploadsDirectory(dataDirectory), files);
+    for (const path of workingDirectories(dataDirectory)) clearDirectory(path, files);
     // The backup directory must exist afterwards.
-    ensureEmptyDirectory(backupsDirectory(dataDirectory), files);
+    ensureDirectory(backupsDirectory(dataDirectory), files);
   }
   const directory = generationsDirectory(dataDirectory);
   const current = readCurrent(directory, files);

@@ -11,7 +11,7 @@ import {
   idempotencyResultBytesPerUserMax,
   idempotencyRetentionMs,
 } from '#limits.ts';
-import type { Command } from '#protocol/command.ts';
+import { type Command, purgeKeyPrefix } from '#protocol/command.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import type { StoredOutcome } from '#protocol/proposal.ts';
 
@@ -77,7 +77,14 @@ const errorWithoutResults: Readonly<Record<string, string>> = {
   'rolled-back': 'the request failed when it was first sent; nothing was applied',
 } satisfies Record<RequestStatus, string>;
 
+/** Only these rows hold anything that a client has chosen or read. */
+const hasClientKey = `key NOTNULL AND NOT (user = '' AND key GLOB '${purgeKeyPrefix}*')`;
+
 const queries = {
+  keysSince: `SELECT count(*), max(cluster_time_ms) FROM _stockade_requests
+    WHERE ${hasClientKey} AND cluster_time_ms >= ?`,
+  rowsThroughKeysBefore: `SELECT count(*) FROM _stockade_requests WHERE entry <=
+    (SELECT max(entry) FROM _stockade_requests WHERE ${hasClientKey} AND cluster_time_ms < ?)`,
   byKey: `SELECT entry, status, error, results, digest, cluster_time_ms
     FROM _stockade_requests WHERE user = ? AND key = ?`,
   byTransaction: `SELECT entry, status, error, results
@@ -141,6 +148,18 @@ export class IdempotencyStore {
   /** Whether a request of this user that followed entry `index` has been evicted. */
   hasEvictedAfter(user: string, index: number): boolean {
     return this.#totalsOf(user).evictedThrough > index;
+  }
+
+  /** Describes the stored keys for a purge; see `keys` of `remnants` in result-schemas.ts. */
+  surveyKeys(clusterTimeMs: number) {
+    const sinceMs = clusterTimeMs - idempotencyRetentionMs;
+    const [retained, newestMs] = this.#row(queries.keysSince, sinceMs) ?? [];
+    const [expiredRows] = this.#row(queries.rowsThroughKeysBefore, sinceMs) ?? [];
+    return {
+      retained: Number(retained),
+      retainedForMs: Math.min(Number(newestMs ?? sinceMs) - sinceMs, idempotencyRetentionMs),
+      requestsToEvict: Math.ceil(Number(expiredRows) / expirationsMax),
+    };
   }
 
   /** Remembers a request for which {@link knownOutcome} is undefined. */

@@ -62,6 +62,7 @@ import { rowsMax, writerResultBytesMax } from '#limits.ts';
 import { createIdempotencyTables } from './idempotency.ts';
 import { Leader } from './leader.ts';
 import { Marker } from './marker.ts';
+import { eraseChanges, findRemnants } from './remnants.ts';
 import { StateMachine } from './state-machine.ts';
 import type { AppliedBatch, Writer } from './writer.ts';
 
@@ -367,6 +368,9 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
       removeLeftovers(dataDirectory, temporary, files);
       retired.scan();
     },
+    findRemnants: (clusterTimeMs) =>
+      current.machine.runner.needsReset ? undefined : findRemnants(current.machine, clusterTimeMs),
+    eraseChanges: (index) => eraseChanges(current.machine, current.capture, index),
     reap: () => {
       beforeCheckpoint();
       const generations = removeLeftovers(dataDirectory, false, files);

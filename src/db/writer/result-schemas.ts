@@ -2,7 +2,9 @@
 import * as Type from 'typebox';
 import { membershipSchema } from '#db/snapshot/snapshot-schemas.ts';
 import { bytes, errorCode, fields, flag, kinds, maybe, text, texts } from '#json/message-shape.ts';
-import { count } from '#json/shapes.ts';
+import { count, hexDigits } from '#json/shapes.ts';
+import { idempotencyRetentionMs } from '#limits.ts';
+import { loadIdBytes } from '#protocol/load-step.ts';
 import { costsSchema, outcomeSchema } from '#protocol/outcome-schema.ts';
 
 const engineId = Type.String({ pattern: '^[\\x21-\\x7e]{1,128}$' });
@@ -85,4 +87,23 @@ export const reap = fields({
   generations: count(),
   /** 1 if frames of the WAL were checkpointed. */
   checkpoints: count(),
+});
+
+/** Where the database can hold deleted values that VACUUM would copy. */
+export const remnants = fields({
+  fullTextIndexes: texts,
+  /** Virtual tables with storage of their own, and no command that cleans it. */
+  otherVirtualTables: texts,
+  /** `sqlite_stat4` has samples of indexed values. */
+  hasSamples: flag,
+  /** A load whose chunks are stored. */
+  load: maybe(fields({ id: hexDigits(2 * loadIdBytes), isRunning: flag })),
+  /** Idempotency keys, with their stored results. */
+  keys: fields({
+    /** Those that a retry may still need, and the time until the last of them expires. */
+    retained: count(),
+    retainedForMs: count({ maximum: idempotencyRetentionMs }),
+    /** This many further requests with a key would evict all expired ones. */
+    requestsToEvict: count(),
+  }),
 });

@@ -117,6 +117,8 @@ export interface HeldFinish extends TransactionCommit, Timed {
 /** The committed position of the database. */
 export type WriterState = Message<typeof results.state>;
 
+export type Remnants = Message<typeof results.remnants>;
+
 /** The result of `reap`. */
 export type ReapResult = Message<typeof results.reap>;
 
@@ -190,6 +192,10 @@ export interface Writer {
   removeLeftovers(temporary: boolean): void;
   /** Removes unused generations, and checkpoints unless a transaction is open. */
   reap(): ReapResult;
+  /** Undefined while an open transaction has changed the schema, which it may still undo. */
+  findRemnants(clusterTimeMs: number): Remnants | undefined;
+  /** Erases the captured changes up to an entry. Returns why that failed, or ''. */
+  eraseChanges(index: number): string;
   /** Rolls back any open transaction and closes the database. */
   close(): void;
 }

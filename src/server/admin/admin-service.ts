@@ -2,6 +2,7 @@
 // the commit.
 
 import type { Admission } from '#cluster/join/admission.ts';
+import type { PurgeStep } from '#cluster/peers/purge-messages.ts';
 import type { Order, RenewalService } from '#cluster/renewal/renewal-messages.ts';
 import type {
   AdminDeny,
@@ -15,6 +16,7 @@ import type { Channel } from '#ipc/channel.ts';
 import type { ClusterOverview } from '#json/cluster-overview.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import type { NodeUsers } from '#server/node-users.ts';
+import type { Purge } from '#server/purge/purge.ts';
 import type { RaftNode } from '#server/raft-node.ts';
 import { version } from '#version.ts';
 import type { AuditedRunner } from './admin-socket.ts';
@@ -28,6 +30,7 @@ export interface AdminContext {
   readonly admission: Admission;
   readonly users: NodeUsers;
   readonly renewal: RenewalService;
+  readonly purge: Purge;
   readonly runAudited: AuditedRunner;
 }
 
@@ -83,6 +86,10 @@ export const createAdminService = (channel: Channel, context: AdminContext) => {
       runAudited(`admit ${member.name} with key ${member.keyPin}`, () =>
         admission.admitNode(member, readReplica),
       ),
+
+    /** Has a member take one step of a purge. */
+    purge: ({ member, step }: { member: string; step: PurgeStep }) =>
+      context.purge.ask(member, step),
 
     safetyReport: () => collectSafetyReport(node),
 

@@ -5,6 +5,7 @@ import type { RenewalService } from '#cluster/renewal/renewal-messages.ts';
 import { tryRefresh } from '#configured-files/file-group.ts';
 import { toCodedError } from '#errors.ts';
 import type { NodeUsers } from '#server/node-users.ts';
+import { Purge } from '#server/purge/purge.ts';
 import type { RaftNode } from '#server/raft-node.ts';
 import { offeredSettings } from '#server/voters/offered-settings.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -47,8 +48,18 @@ export const openAdmin = async (options: AdminOptions): Promise<OpenAdmin> => {
     refusals: new ThrottledLog(log, () => effects.clock.monotonicMs()),
     wallMs: () => effects.clock.wallMs(),
   });
+  const purge = new Purge(node, runAudited);
   const socket = await openAdminSocket(config.node.data, effects.files, (channel) => {
-    const context = { node, overview, notReadyReason, admission, users, renewal, runAudited };
+    const context = {
+      node,
+      overview,
+      notReadyReason,
+      admission,
+      users,
+      renewal,
+      purge,
+      runAudited,
+    };
     const service = createAdminService(channel, context);
     // A malformed request must not end the node.
     channel.serve(service, { errorOf: toCodedError });

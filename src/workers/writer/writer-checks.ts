@@ -2,7 +2,7 @@
 
 import * as Type from 'typebox';
 import { snapshotGeneration } from '#db/storage/generations.ts';
-import { batch, reap, refused, stale, state, step } from '#db/writer/result-schemas.ts';
+import { batch, reap, refused, remnants, stale, state, step } from '#db/writer/result-schemas.ts';
 import type { ChildChecks } from '#ipc/child-channel.ts';
 import {
   amount,
@@ -12,6 +12,7 @@ import {
   flag,
   ignored,
   kinds,
+  orUndefined,
   shapeOf,
   text,
 } from '#json/message-shape.ts';
@@ -94,6 +95,8 @@ export const writerChecks: ChildChecks<WriterService, WriterEvents> = {
     usedBytes: shapeOf(Type.Number()),
     reusableBytes: shapeOf(amount),
     engine: shapeOf(Type.String({ maxLength: 1024 })),
+    findRemnants: orUndefined(shapeOf(remnants)),
+    eraseChanges: shapeOf(text),
     reap: shapeOf(reap),
     removeLeftovers: ignored,
     samples: shapeOf(samplesSchema),

@@ -127,6 +127,8 @@ const service = {
   usedBytes: () => database().usedBytes(),
   reusableBytes: () => database().reusableBytes(),
   engine: () => database().engine(),
+  findRemnants: (clusterTimeMs: number) => database().findRemnants(clusterTimeMs),
+  eraseChanges: (index: number) => database().eraseChanges(index),
   reap: () => database().reap(),
   removeLeftovers: (temporary: boolean) => database().removeLeftovers(temporary),
 

@@ -12,6 +12,15 @@ import { assertReplicasMatch, compactLog } from '#test/e2e/support/writes.ts';
 
 const needsRelease = requiresCommit(previousRelease);
 
+/** The old members apply the entries of a purge, but cannot confirm it. */
+const requirePartialPurge = (data: string) =>
+  eventually('a purge ends without an election', async () => {
+    await transferLeadership(data, 'n1');
+    const { code, stdout } = await stockade(['purge', '--force', '--data', data]);
+    assert.notEqual(code, 0);
+    return /n1: purged\nn2: NOT purged: it runs a release before/.test(stdout);
+  });
+
 test('a rolling upgrade under load loses no acknowledged write', needsRelease, async (t) => {
   const old = programOfCommit(previousRelease);
   const cluster = await Cluster.startFromNothing(3, ['--no-restart'], old);
@@ -30,6 +39,7 @@ test('a rolling upgrade under load loses no acknowledged write', needsRelease, a
     for (const leader of nodes.slice(at, at + 2)) {
       await load.waitForProgress(`${name} is new`, 20);
       await transferLeadership(data, leader.name);
+      if (at === 0 && leader.name === name) await requirePartialPurge(data);
     }
   }
   await load.waitForProgress('all nodes are new', 20);

@@ -1,0 +1,53 @@
+// The writer's part of a purge (server/purge): it finds and erases what deleted rows have left.
+
+import { ChangeStore, changeStorePath } from '#db/changes/change-store.ts';
+import type { OpenCapture } from '#db/changes/open-capture.ts';
+import { tablesOf } from '#db/sqlite/schema-objects.ts';
+import { messageOf } from '#errors.ts';
+import type { StateMachine } from './state-machine.ts';
+import type { Remnants } from './writer.ts';
+
+const fullTextModules = new Set(['fts3', 'fts4', 'fts5']);
+
+/** Only reads. Cleaning these places changes replicated rows, so that takes log entries. */
+export const findRemnants = (machine: StateMachine, clusterTimeMs: number): Remnants => {
+  const { engine } = machine.options;
+  const tables = tablesOf(engine);
+  const fullTextIndexes: string[] = [];
+  const otherVirtualTables: string[] = [];
+  for (const { name, kind, virtual } of tables) {
+    if (kind !== 'virtual' || virtual === undefined || virtual.isDerived === true) continue;
+    (fullTextModules.has(virtual.module) ? fullTextIndexes : otherVirtualTables).push(name);
+  }
+  return {
+    fullTextIndexes,
+    otherVirtualTables,
+    hasSamples:
+      tables.some(({ name }) => name === 'sqlite_stat4') &&
+      engine.value('SELECT 1 FROM main.sqlite_stat4') === 1,
+    load: machine.loads.unfinished(clusterTimeMs),
+    keys: machine.idempotency.surveyKeys(clusterTimeMs),
+  };
+};
+
+/** Returns why it failed, or ''. An error would end the writer, whose database is unharmed. */
+export const eraseChanges = (
+  machine: StateMachine,
+  capture: OpenCapture | undefined,
+  index: number,
+): string => {
+  const { dataDirectory, files } = machine.options.effects;
+  try {
+    if (capture !== undefined) capture.erase(index);
+    else if (files.status(changeStorePath(dataDirectory)) !== undefined) {
+      // Capture has been turned off, and its events have stayed.
+      using cleanUp = new DisposableStack();
+      const store = ChangeStore.open(dataDirectory, index, Number.POSITIVE_INFINITY, files);
+      cleanUp.defer(() => store.close());
+      store.erase(index);
+    }
+    return '';
+  } catch (error) {
+    return messageOf(error);
+  }
+};

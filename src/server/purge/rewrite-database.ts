@@ -1,0 +1,108 @@
+// The leader's step of a purge. VACUUM leaves out free space, but copies every row, and internal
+// tables have rows with deleted values. Entries that clean those go first. All are of kinds that
+// earlier releases apply and replay too.
+
+import { randomUUID } from 'node:crypto';
+import type { PurgeResult } from '#cluster/peers/purge-messages.ts';
+import type { Remnants } from '#db/writer/writer.ts';
+import { CodedError } from '#errors.ts';
+import { vacuumDeadlineMs } from '#http/limits.ts';
+import { accepted } from '#http/service/data-request.ts';
+import { formatTime } from '#io/time-text.ts';
+import { pollUntil } from '#io/timers.ts';
+import { type Idempotency, purgeKeyPrefix } from '#protocol/command.ts';
+import { encodeCommand } from '#protocol/command-codec.ts';
+import { encodeLoadStep } from '#protocol/load-step.ts';
+import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
+import { renderBits } from '#protocol/outcome.ts';
+import { errorMessageOf } from '#server/maintenance.ts';
+import type { RaftNode } from '#server/raft-node.ts';
+import { quoteName } from '#sql/names.ts';
+
+const ownRequest = { user: '', requestId: '' };
+/** Well within what the queue of writes admits for one user. */
+const requestsInFlightMax = 256;
+
+/** Returns the index of the VACUUM. @throws CodedError if any entry fails */
+export const rewriteDatabase = async (node: RaftNode, waitMs: number): Promise<PurgeResult> => {
+  const remnants = await findRemnants(node, waitMs);
+  const { fullTextIndexes, hasSamples, load, keys } = remnants;
+  if (load?.isRunning === true)
+    throw new CodedError('database_locked', 'a load is in progress', { hint: 'Let it finish.' });
+  const remaining = describeRemaining(remnants, node.effects.clock.wallMs());
+  if (load !== undefined) {
+    const step = { kind: 'abandon', load: Buffer.from(load.id, 'hex'), ...ownRequest } as const;
+    await replicate(node, 'dropping an unfinished load', encodeLoadStep(step));
+  }
+  for (const index of fullTextIndexes.map(quoteName)) {
+    const text = `INSERT INTO main.${index}(${index}) VALUES ('optimize')`;
+    await replicate(node, `optimizing ${index}`, commandOf(node, [text]));
+  }
+  await evictExpiredKeys(node, keys.requestsToEvict);
+  if (hasSamples) await replicate(node, 'ANALYZE', encodeMaintenance('optimize'));
+  return { index: await replicate(node, 'VACUUM', encodeMaintenance('vacuum')), remaining };
+};
+
+const findRemnants = async (node: RaftNode, waitMs: number): Promise<Remnants> => {
+  const { supervisor, writes, effects } = node;
+  let remnants: Remnants | undefined;
+  const isFound = async (): Promise<boolean> => {
+    remnants = await supervisor.current?.calls.findRemnants(writes.feed.clusterClock.nowMs());
+    return remnants !== undefined;
+  };
+  await pollUntil(isFound, waitMs, effects.clock);
+  if (remnants !== undefined) return remnants;
+  throw new CodedError('timeout', 'its database is being opened, or its schema is being changed');
+};
+
+/** Only new keys evict expired ones, so an idle cluster would keep those for good. */
+const evictExpiredKeys = async (node: RaftNode, requestCount: number): Promise<void> => {
+  const sendEmptyRequest = (): Promise<number> => {
+    const key = purgeKeyPrefix + randomUUID();
+    const command = commandOf(node, [], { key, digest: Buffer.alloc(32), render: 0 });
+    return replicate(node, 'evicting expired keys', command);
+  };
+  for (let left = requestCount; left > 0; left -= requestsInFlightMax) {
+    const length = Math.min(left, requestsInFlightMax);
+    await Promise.all(Array.from({ length }, sendEmptyRequest));
+  }
+};
+
+const commandOf = (node: RaftNode, texts: readonly string[], idempotency?: Idempotency): Buffer =>
+  encodeCommand({
+    ...ownRequest,
+    texts,
+    statements: texts.map((_, text) => ({ text, positional: [], named: [] })),
+    transaction: false,
+    changesSchema: false,
+    schemaIndex: node.writes.feed.schemaIndex,
+    idempotency,
+  });
+
+/** Returns the index of a command with at most one statement, once it has succeeded. */
+const replicate = async (node: RaftNode, action: string, command: Uint8Array): Promise<number> => {
+  const limits = { long: true, deadlineMs: vacuumDeadlineMs };
+  const write = { ...ownRequest, ...limits, command, render: renderBits.wanted };
+  const reply = accepted(node.state.writeRefusal(true) ?? (await node.writes.submit(write)));
+  const json = 'json' in reply.outcome ? Buffer.from(reply.outcome.json).toString() : '';
+  const result = JSON.parse(json || '{}') as { readonly error?: string };
+  const problem = errorMessageOf(reply) ?? result.error;
+  if (problem === undefined) return reply.index;
+  throw new CodedError('statement_refused', `${action} failed: ${problem}`);
+};
+
+const describeRemaining = ({ keys, otherVirtualTables }: Remnants, nowMs: number): string[] => {
+  const remaining: string[] = [];
+  if (keys.retained > 0) {
+    const expiry = formatTime(nowMs + keys.retainedForMs);
+    remaining.push(
+      `the idempotency keys and short results that retries need (${keys.retained}), until a purge after ${expiry}`,
+    );
+  }
+  if (otherVirtualTables.length > 0) {
+    remaining.push(
+      `the storage of the virtual tables ${otherVirtualTables.join(', ')}, until you recreate them and purge again`,
+    );
+  }
+  return remaining;
+};

@@ -1,0 +1,241 @@
+// `stockade purge` and docs/guides/erasing-data.md, judged by a search of the files' bytes.
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { gunzipSync } from 'node:zlib';
+import { exitCodes } from '#command-line/exit-code.ts';
+import { filesBelow } from '#io/file-streams.ts';
+import { idempotencyRetentionMs } from '#limits.ts';
+import { encodeCommand } from '#protocol/command-codec.ts';
+import { encodeLoadStep, loadIdBytes } from '#protocol/load-step.ts';
+import { Purge } from '#server/purge/purge.ts';
+import { openSink } from '#test/cdc/sink.ts';
+import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
+import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { FormedCluster, readFileIfExists } from '#test/e2e/support/formed-cluster.ts';
+import { makeLeader, openNodePair } from '#test/server/node-pair.ts';
+import { mountSmallDisk } from '#test/small-disk.ts';
+
+process.umask(0o077);
+
+const guide = readFileSync(
+  join(import.meta.dirname, '../../../docs/guides/erasing-data.md'),
+  'utf8',
+);
+const [deleteArgs = [], purgeArgs = [], listArgs = []] = Array.from(
+  guide.matchAll(/^stockade (.*)$/gm),
+  ([, line = '']) => Array.from(line.matchAll(/"(.*?)"|\S+/g), ([word, quoted]) => quoted ?? word),
+);
+
+const markerCount = 5000;
+/** A full-text index omits the prefix that a term shares with the one before, so the end counts. */
+const markerOf = (number: number): string =>
+  `${createHash('md5').update(String(number)).digest('hex')}erased${number}x`;
+const markersIn = (text: string): number => new Set(text.match(/erased\d+x/g)).size;
+
+/** The number of markers in each file that has any. */
+const search = async (directory: string): Promise<Record<string, number>> => {
+  const found: Record<string, number> = {};
+  for (const path of await filesBelow(directory)) {
+    const text = readFileIfExists(path);
+    const isPacked = path.endsWith('.gz') && text !== '';
+    const count = markersIn(
+      isPacked ? gunzipSync(Buffer.from(text, 'latin1')).toString('latin1') : text,
+    );
+    if (count > 0) found[path.slice(directory.length)] = count;
+  }
+  return found;
+};
+
+const schema = [
+  'CREATE TABLE person(id INTEGER PRIMARY KEY, email TEXT, note TEXT)',
+  'CREATE INDEX by_note ON person(note)',
+  'CREATE VIRTUAL TABLE search USING fts5(note, content=person, content_rowid=id)',
+  'CREATE VIRTUAL TABLE "old search" USING fts4(note)',
+  "CREATE VIRTUAL TABLE terms USING fts5(note, content='', contentless_delete=1)",
+  'CREATE VIRTUAL TABLE places USING rtree(id, x0, x1)',
+  `CREATE TRIGGER added AFTER INSERT ON person BEGIN
+    INSERT INTO search(rowid, note) VALUES (new.id, new.note);
+    INSERT INTO "old search"(rowid, note) VALUES (new.id, new.note);
+    INSERT INTO terms(rowid, note) VALUES (new.id, new.note); END`,
+  `CREATE TRIGGER removed AFTER DELETE ON person BEGIN
+    INSERT INTO search(search, rowid, note) VALUES ('delete', old.id, old.note);
+    DELETE FROM "old search" WHERE rowid = old.id;
+    DELETE FROM terms WHERE rowid = old.id; END`,
+];
+
+test('of 5,000 deleted markers, none stays on a member, or in the store after its retention', async (t) => {
+  const sink = await openSink(t);
+  const cluster = await FormedCluster.prepare();
+  t.after(() => cluster.remove());
+  const pathOf = (name: string): string => join(cluster.directory, name);
+  const store = pathOf('store');
+  mkdirSync(store);
+  writeFileSync(pathOf('backups.json'), JSON.stringify({ type: 'directory', path: store }));
+  writeFileSync(pathOf('ca.pem'), sink.ca);
+  const settings = [
+    '--cdc.enabled=true',
+    `--cdc.endpoint=${sink.url}`,
+    `--cdc.tls.ca=${pathOf('ca.pem')}`,
+    `--backup.auto.store=${pathOf('backups.json')}`,
+    '--backup.auto.drillInterval=off',
+    // An election would fail a purge.
+    '--raft.electionMs=5000',
+  ];
+  const rareBackups = [...settings, '--backup.auto.interval=1h'];
+  const nodes = await cluster.runThree(...rareBackups);
+  const run = async (args: readonly string[], input?: string) => {
+    const command = cluster.start(args, input);
+    return { code: await command.waitForExit(), output: command.stderr + command.stdout };
+  };
+  const atFollower = [...purgeArgs, '--data', cluster.data(1)];
+
+  await cluster.execute(0, ...schema);
+  sink.response = () => ({ status: 503 });
+  for (let first = 0; first < markerCount; first += 1000) {
+    const rows = Array.from(
+      { length: 1000 },
+      (_, at) => `('ada@example.com', '${markerOf(first + at)}'), ('bob@example.com', 'kept')`,
+    );
+    const insert = `INSERT INTO person(email, note) VALUES ${rows.join()}`;
+    assert.doesNotMatch(await cluster.execute(0, insert, 'ANALYZE'), /error/);
+  }
+  await cluster.digests(3);
+  await nodes[2]?.stop();
+  await eventually(
+    'the store has markers',
+    async () => Object.keys(await search(store)).length > 0,
+  );
+  renameSync(store, pathOf('away'));
+  assert.equal((await run([...deleteArgs, '--data', cluster.data(0)])).code, 0);
+  mkdirSync(join(cluster.data(0), 'data/diverged'));
+  writeFileSync(join(cluster.data(0), 'data/diverged/state.sqlite'), markerOf(0));
+  const before = JSON.stringify(await search(cluster.data(0)));
+  t.diagnostic(before);
+  for (const place of ['/db/', '/raft/', '/changes/']) assert.ok(before.includes(place), place);
+
+  await t.test('it warns, and needs a confirmation', async () => {
+    const { code, output } = await run(atFollower);
+    assert.equal(code, exitCodes.safetyCheck);
+    assert.match(output, /writes will wait.*--force/s);
+  });
+
+  await t.test('it names a member that is down, and keeps what is still needed', async () => {
+    const { code, output } = await run([...atFollower, '--force', '--wait', '10s']);
+    assert.notEqual(code, 0);
+    assert.match(output, /n1: NOT purged: .*until the archive has.*until the webhook has/);
+    assert.match(output, /n3: NOT purged: it is not connected/);
+    renameSync(pathOf('away'), store);
+    sink.response = () => ({ status: 200 });
+    const delivered = (): string => sink.accepted.map(({ body }) => body).join();
+    await eventually('the delete arrives', async () => delivered().includes('"DELETE"'));
+    assert.equal(markersIn(delivered()), markerCount);
+    assert.doesNotMatch(delivered(), /GAP/);
+    assert.match((await run([...atFollower, '--force'])).output, /n2: purged.*n3: NOT/s);
+  });
+
+  await t.test('after an interruption, and under writes, it purges every member', async () => {
+    await cluster.runNode(2, ...rareBackups).waitForOutput(/"msg":"serving"/);
+    const interrupted = cluster.start([...atFollower, '--force']);
+    await interrupted.waitForOutput(/rewriting/);
+    await interrupted.stop();
+    const purging = run(atFollower, 'yes\n');
+    const write = () => cluster.execute(0, "INSERT INTO person(note) VALUES ('new')");
+    const { code, output } = await eventually('the purge ends', async () => {
+      assert.doesNotMatch(await write(), /error/);
+      return Promise.race([purging, Promise.resolve(undefined)]);
+    });
+    t.diagnostic(output);
+    assert.equal(code, 0, output);
+    for (const at of [0, 1, 2]) assert.deepEqual(await search(cluster.data(at)), {});
+    assert.match(output, /tables places,.*later than 20.*free blocks.*bucket/s);
+    const index = Number(/before entry (\d+)/.exec(output)?.[1]);
+    await eventually('the backup is stored', async () => {
+      const { backups } = JSON.parse((await cluster.request(0, '/status')).text);
+      return backups.last_stored?.index >= index;
+    });
+    assert.match(readFileIfExists(join(cluster.data(2), 'data/audit/audit.log')), /erase for n2/);
+    assert.equal(new Set(await cluster.digests(3)).size, 1);
+    const verified = await run(['backups', 'verify', '--store', pathOf('backups.json')]);
+    assert.equal(verified.code, 0, verified.output);
+  });
+
+  await t.test('the other rows survive a restart, and retention cleans the store', async () => {
+    assert.notDeepEqual(await search(store), {});
+    await cluster.stopAll();
+    const retention = ['--backup.auto.interval=2s', '--backup.auto.keepFor=2s'];
+    const restarted = [0, 2].map((at) => cluster.runNode(at, ...settings, ...retention));
+    for (const node of restarted) await node.waitForOutput(/"msg":"serving"/);
+    assert.match(await cluster.query(2, "SELECT count(*) FROM search('kept')"), /\[\[5000\]\]/);
+    await eventually('the store has no marker', async () => {
+      await cluster.execute(0, "INSERT INTO person(note) VALUES ('later')");
+      return Object.keys(await search(store)).length === 0;
+    });
+    await cluster.stopAll();
+    const listed = await run(listArgs.map((arg) => (arg.endsWith('.json') ? pathOf(arg) : arg)));
+    t.diagnostic(listed.output);
+    assert.equal(listed.code, 0, listed.output);
+  });
+});
+
+test('a skipped VACUUM is no confirmation', async (t) => {
+  const mib = 1024 * 1024;
+  const disk = mountSmallDisk(t, 400 * mib);
+  if (disk === undefined) return skipOutsideCi(t, 'mounting a small file system needs root');
+  const cluster = await Cluster.start(1, [], disk);
+  t.after(() => cluster.stop());
+  // A second copy would not leave a tenth of the disk free.
+  await cluster.execute(0, ['CREATE TABLE t(a)']);
+  for (let row = 0; row < 18; row++)
+    await cluster.execute(0, [`INSERT INTO t VALUES (zeroblob(${10 * mib}))`]);
+  const purge = () => stockade(['purge', '--force', '--data', cluster.directory]);
+  const { code, stdout, stderr } = await purge();
+  assert.notEqual(code, 0);
+  assert.match(stdout + stderr, /NOT purged: it has skipped the VACUUM/);
+  await cluster.execute(0, ['DROP TABLE t']);
+  assert.match((await purge()).stdout, /n1: purged/);
+});
+
+test('the results for retries and the chunks of a load stay only until they expire', async (t) => {
+  const [leader, follower] = await openNodePair(t);
+  await makeLeader(leader, follower);
+  const { writes, config } = leader.raftNode;
+  const purge = new Purge(leader.raftNode, (_action, work) => work());
+  const runPurge = async (): Promise<string> => {
+    const step = { index: 0, waitMs: 60_000 };
+    await purge.ask('n1', { ...step, kind: 'seal' });
+    const { index, remaining } = await purge.ask('n1', { ...step, kind: 'rewrite' });
+    await purge.ask('n1', { ...step, index, kind: 'erase' });
+    return remaining.join();
+  };
+  const caller = { user: 'app', requestId: '' };
+  const submit = (command: Uint8Array) =>
+    writes.submit({ ...caller, command, render: 1, long: false, deadlineMs: 60_000 });
+  const sendWithKey = (number: number) =>
+    submit(
+      encodeCommand({
+        ...caller,
+        texts: [`INSERT INTO t VALUES (1) RETURNING '${markerOf(number)}' AS a`],
+        statements: [{ text: 0, positional: [], named: [] }],
+        transaction: false,
+        changesSchema: false,
+        schemaIndex: writes.feed.schemaIndex,
+        idempotency: { key: `key-${number}`, digest: Buffer.alloc(32), render: 1 },
+      }),
+    );
+  await leader.write('CREATE TABLE t(a)');
+  for (let number = 0; number < 5; number++) await sendWithKey(number);
+  assert.match(await runPurge(), /retries need \(5\), until a purge after 20/);
+  assert.deepEqual(Object.values(await search(config.node.data)), [5]);
+  assert.partialDeepStrictEqual(await sendWithKey(0), { outcome: { kind: 'repeated' } });
+
+  const chunk = { load: Buffer.alloc(loadIdBytes), bytes: 0, data: Buffer.from(markerOf(9)) };
+  await submit(encodeLoadStep({ kind: 'chunk', ...caller, ...chunk }));
+  await assert.rejects(runPurge(), { code: 'database_locked' });
+  const { clusterClock } = writes.feed;
+  clusterClock.continueFrom(clusterClock.nowMs() + 2 * idempotencyRetentionMs);
+  assert.equal(await runPurge(), '');
+  assert.deepEqual(await search(config.node.data), {});
+});

@@ -1,6 +1,7 @@
 // The files outside the data directory that a running node uses. Only children use the others, such
 // as the store, the CA keys, extensions and the secrets of a webhook.
 import { storeFilePaths } from '#backup/store/open-store.ts';
+import { discoveryPaths } from '#cluster/discovery/discovery-config.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { FileGroup } from '#configured-files/file-group.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
@@ -9,7 +10,7 @@ import { authorityFileIn } from './voters/renewer-watch.ts';
 export type OutsideFiles = Awaited<ReturnType<typeof openOutsideFiles>>;
 
 /** Reads the files. Each group can hold a thread, so count a new one in thread-pool.ts. */
-export const openOutsideFiles = async ({ auth, peer, http, backup, ca }: NodeConfig) => {
+export const openOutsideFiles = async ({ auth, peer, http, backup, ca, cluster }: NodeConfig) => {
   const groups = {
     auth: new FileGroup(() => [auth.file]),
     issuerCa: new FileGroup(() => [auth.issuerCa]),
@@ -22,6 +23,7 @@ export const openOutsideFiles = async ({ auth, peer, http, backup, ca }: NodeCon
       http.clientCa,
     ]),
     storeFile: new FileGroup((files) => storeFilePaths(backup.auto.store, files)),
+    discovery: new FileGroup((files) => discoveryPaths(cluster.discovery.config, files)),
     authority: new FileGroup(() => [ca.directory, ca.directory && authorityFileIn(ca.directory)]),
   };
   await Promise.all(Object.values(groups).map((group) => group.load()));

@@ -145,7 +145,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
 
   // Start the writer and Raft.
   await using onFailure = new AsyncDisposableStack();
-  const discovery = openDiscovery(config, files);
+  const discovery = openDiscovery(config, outsideFiles.discovery);
   onFailure.defer(() => deregister(discovery, log));
   // It loads its code while the writer and Raft start.
   const spawned = spawnApiServer(config.node.data);
@@ -270,7 +270,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
       await Promise.all([
         certificates.reload(),
         users.reload('SIGHUP'),
-        tryRefresh(outsideFiles.storeFile, outsideFiles.authority),
+        tryRefresh(outsideFiles.storeFile, outsideFiles.authority, outsideFiles.discovery),
       ]);
     },
     stop: async (mode) => {

@@ -10,6 +10,7 @@ import { bcryptCostMin } from '#auth/credentials.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
 import { openDiscovery } from '#cluster/discovery/discovery-config.ts';
 import { parseConfig } from '#config/config.ts';
+import { blockingFiles } from '#configured-files/file-group.ts';
 import { readIdentity, readMemberList } from '#data-directory/node-files.ts';
 import { openPeerMaterial } from '#data-directory/tls-material.ts';
 import { systemEffects } from '#io/effects.ts';
@@ -58,7 +59,7 @@ const openNode = async (path: string) => {
     database: writer.started,
     material: () => material.current(),
     bootstrap: readMemberList(directory, 'bootstrap.json', files),
-    discovery: openDiscovery(config, files),
+    discovery: openDiscovery(config, blockingFiles),
     restore: undefined,
     rebuild: undefined,
     onFatal: assert.fail,

@@ -4,18 +4,20 @@
 import { dirname, resolve } from 'node:path';
 import * as Type from 'typebox';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
+import type { ConfiguredFiles } from '#configured-files/file-group.ts';
 import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { isLoopback } from '#identity/loopback.ts';
 import { unreachable } from '#invariant.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import { parseJsonFile } from '#json/schema.ts';
+import type { FileReader } from '#io/file-system.ts';
+import { parseJsonFile, parseMessage } from '#json/schema.ts';
 import { closedObject } from '#json/shapes.ts';
 import { ConsulDiscovery } from './consul-discovery.ts';
 import { type Discovery, staticDiscovery } from './discovery.ts';
 import { dnsDiscovery, dnsSrvDiscovery } from './dns-discovery.ts';
 import { EtcdDiscovery } from './etcd-discovery.ts';
 import type { StoreAccess } from './json-request.ts';
+import { reloadingDiscovery } from './reloading-discovery.ts';
 
 const text = Type.String({ default: '' });
 
@@ -35,6 +37,8 @@ const storeFile = closedObject({
 });
 const consulFile = closedObject({ ...storeFile.properties, token: text, datacenter: text });
 const etcdFile = closedObject({ ...storeFile.properties, user: text, password: text });
+const fileName = Type.Optional(Type.String());
+const namedFiles = Type.Object({ ca: fileName, certificate: fileName, key: fileName });
 
 /** The default key prefix in Consul and etcd. */
 const defaultPrefix = 'stockade';
@@ -42,13 +46,13 @@ const defaultPrefix = 'stockade';
 /** @throws CodedError `config_invalid`, `file_permissions` */
 export const openDiscovery = (
   { cluster, node, peer }: NodeConfig,
-  files: FileSystem,
+  files: ConfiguredFiles,
 ): Discovery => {
   const { mode, name = defaultPrefix, config: path = '' } = cluster.discovery;
   if (mode === undefined) return staticDiscovery(cluster.join);
-  const json = path === '' ? '{}' : readPrivateText(path, files);
+  const json = (): string => (path === '' ? '{}' : readPrivateText(path, files));
   const parse = <Schema extends Type.TSchema>(schema: Schema): Type.Static<Schema> =>
-    parseJsonFile(schema, json, (reason) => invalidFile(path, reason)).value;
+    parseJsonFile(schema, json(), (reason) => invalidFile(path, reason)).value;
   const registration = {
     prefix: name.replace(/^\/+|\/+$/g, ''),
     name: node.name,
@@ -59,20 +63,32 @@ export const openDiscovery = (
       return dnsDiscovery({ name, port: peer.advertise.port, ...parse(dnsFile) });
     case 'dns-srv':
       return dnsSrvDiscovery({ name, port: peer.advertise.port, ...parse(dnsSrvFile) });
-    case 'consul': {
-      const { token, datacenter, ...store } = parse(consulFile);
-      const access = readStoreAccess(store, path, files);
-      return new ConsulDiscovery({ ...registration, access, token, datacenter });
-    }
-    case 'etcd': {
-      const { user, password, ...store } = parse(etcdFile);
-      const access = readStoreAccess(store, path, files);
-      return new EtcdDiscovery({ ...registration, access, user, password });
-    }
+    case 'consul':
+      return reloadingDiscovery(ConsulDiscovery, files, () => {
+        const { token, datacenter, ...store } = parse(consulFile);
+        return { ...registration, access: readStoreAccess(store, path, files), token, datacenter };
+      });
+    case 'etcd':
+      return reloadingDiscovery(EtcdDiscovery, files, () => {
+        const { user, password, ...store } = parse(etcdFile);
+        return { ...registration, access: readStoreAccess(store, path, files), user, password };
+      });
     default:
       return unreachable(mode);
   }
 };
+
+/** The settings file, and the certificates and key that it names. See `ListPaths`. */
+export function* discoveryPaths(path: string | undefined, files: FileReader): Generator<string> {
+  if (path === undefined) return;
+  yield path;
+  try {
+    const { ca, certificate, key } = parseMessage(namedFiles, readPrivateText(path, files)) ?? {};
+    for (const name of [ca, certificate, key]) if (name) yield resolve(dirname(path), name);
+  } catch {
+    // The next lookup reports an unreadable file.
+  }
+}
 
 const invalidFile = (path: string, reason: string): CodedError =>
   new CodedError('config_invalid', `${path}: ${reason}`, { hint: 'See docs/guides/discovery.md.' });
@@ -80,7 +96,7 @@ const invalidFile = (path: string, reason: string): CodedError =>
 const readStoreAccess = (
   { endpoints, ca, certificate, key }: Type.Static<typeof storeFile>,
   path: string,
-  files: FileSystem,
+  files: FileReader,
 ): StoreAccess => {
   for (const [index, endpoint] of endpoints.entries()) {
     const url = URL.parse(endpoint);

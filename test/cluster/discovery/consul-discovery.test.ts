@@ -1,8 +1,14 @@
 // Consul discovery, against a fake server that validates requests.
 import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { ConsulDiscovery } from '#cluster/discovery/consul-discovery.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
+import { discoveryPaths, openDiscovery } from '#cluster/discovery/discovery-config.ts';
+import { FileGroup } from '#configured-files/file-group.ts';
+import { configWith } from '#test/config/support.ts';
+import { temporaryDirectory } from '#test/db/support.ts';
 import { ConsulServer } from './consul-server.ts';
 
 const createDiscovery = (server: ConsulServer, name: string, token = server.token): Discovery =>
@@ -48,4 +54,26 @@ test('a transient failure is retried and a wrong token is reported', async (cont
   server.failures = 1;
   assert.deepEqual(await discoverAddresses(createDiscovery(server, 'n1')), ['192.0.2.1:4002']);
   await assert.rejects(createDiscovery(server, 'n2', 'wrong').targets(), /Consul rejected .*: 403/);
+});
+
+test('after a refusal, the settings file and the files that it names are read again', async (context) => {
+  const server = await ConsulServer.start('new');
+  context.after(() => server.close());
+  const path = join(temporaryDirectory(context), 'consul.json');
+  const save = (settings: object): void =>
+    writeFileSync(path, JSON.stringify({ endpoints: [server.endpoint], ...settings }), {
+      mode: 0o600,
+    });
+  save({ token: 'old' });
+  const files = new FileGroup((copies) => discoveryPaths(path, copies));
+  await files.load();
+  const config = configWith({
+    'cluster.discovery.mode': 'consul',
+    'cluster.discovery.config': path,
+  });
+  const discovery = openDiscovery(config, files);
+  writeFileSync(`${path}.ca`, 'unused without TLS');
+  save({ token: 'new', datacenter: 'dc1', ca: 'consul.json.ca' });
+  await assert.rejects(discovery.targets(), /403/);
+  assert.equal((await discovery.targets()).length, 1);
 });

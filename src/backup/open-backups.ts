@@ -7,6 +7,7 @@ import type { FileReader } from '#io/file-system.ts';
 import type { ArchiveOrigin } from '#protocol/member.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
+import { startArchiveJob } from './archive/archive-process.ts';
 import { Archiver, type ArchiverOptions } from './archive/archiver.ts';
 import { Drills } from './drill/drills.ts';
 import type { ArchiveIdentity } from './lineage/records.ts';
@@ -16,7 +17,7 @@ import { readStoreSettings } from './store/open-store.ts';
 import { StoreWatch } from './watch/store-watch.ts';
 
 export interface BackupsOptions
-  extends Omit<ArchiverOptions, 'identity' | 'store' | keyof NodeEffects> {
+  extends Omit<ArchiverOptions, 'identity' | 'store' | 'startJob' | keyof NodeEffects> {
   readonly raft: ArchiverOptions['raft'] & Pick<Raft, 'termAt'>;
   readonly config: NodeConfig;
   readonly identity: Pick<DirectoryIdentity, 'cluster' | 'name'>;
@@ -51,7 +52,7 @@ export const openBackups = ({
   // An invalid store file stops the start.
   store();
   const context = { ...node, ...effects, identity: archiveIdentity, store };
-  const archiver = new Archiver(context);
+  const archiver = new Archiver({ ...context, startJob: startArchiveJob });
   const task = {
     directory: config.node.data,
     node: identity.name,

@@ -2,7 +2,7 @@
 import { credentialEnvironment } from '#backup/store/open-store.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import { type Job, startJob } from '#ipc/job.ts';
-import type { ArchiveService } from './archive-main.ts';
+import type { ArchiveService } from './archive-service.ts';
 
 /** The caller must release the job. */
 export const startArchiveJob = (signal?: AbortSignal): Job<ArchiveService> =>

@@ -1,16 +1,23 @@
 // Sends the leader's committed entries to the store, about once a second, through a child process.
-// The store is the only record of how far the archive has come. A leader continues the timeline
-// whose last entry its own log has, and otherwise begins the next one. Followers keep the entries
-// that they would have to store.
+//
+// The store is the only durable record of how far the archive has come. So a leader works in
+// sessions: it lists the store, chooses a timeline (forks/choose-timeline.ts), and appends to that
+// timeline until anything fails. The next session starts from a new listing, which is also how the
+// archive recovers from lost objects, new settings and a change of leader. The invariants:
+//
+// - Only applied entries are stored, so the late upload of a deposed leader does no harm.
+// - A leader leaves no hole in its timeline. Followers keep the entries that they would have to
+//   store, and a leader that lacks them begins a new timeline.
+// - A backup is stored only after its entries, so the segments show whose history it belongs to.
 import { EventEmitter } from 'node:events';
 import { isDeepStrictEqual } from 'node:util';
 import {
   chooseTimeline,
   hasUnmarkedRival,
   isMarked,
-  type Origin,
   type OwnHistory,
 } from '#backup/forks/choose-timeline.ts';
+import { type Origin, originOfSegment } from '#backup/forks/compare-log.ts';
 import type { KnownEnd } from '#backup/forks/survey.ts';
 import { describeStore, type StoreSettings } from '#backup/store/backup-store.ts';
 import { backupsBeyond, type Range } from '#backup/store/catalog.ts';
@@ -33,10 +40,9 @@ import { type Entry, logIndex } from '#raft/types.ts';
 import type { LeaderTask } from '#replication/leader-tasks.ts';
 import type { ReadRounds } from '#replication/read-rounds.ts';
 import { type Sample, samplesOf } from '#telemetry/exposition.ts';
-import type { ArchiveService } from './archive-main.ts';
-import { startArchiveJob } from './archive-process.ts';
+import type { ArchiveService } from './archive-service.ts';
 import { LeaderReports, type LeaderReportsOptions } from './leader-reports.ts';
-import { archivedDigest } from './segments.ts';
+import { firstSegmentOf } from './segments.ts';
 
 /** The time between uploads. */
 const intervalMs = 1000;
@@ -45,6 +51,8 @@ const retry = { firstMs: intervalMs, maxMs: 15_000 };
 const lagMsMax = 60_000;
 /** How long a stopping leader waits for its last entries to be stored. */
 const flushMsMax = 3000;
+/** How long a backup waits for its entries to be stored, as behind the backlog of an outage. */
+const backlogMsMax = 10 * 60_000;
 const uploadBytesMax = 4 * 1024 * 1024;
 /** Bounds the status. `stockade backups` shows all ranges. */
 const rangesMax = 1000;
@@ -53,8 +61,14 @@ const rangesAgeMsMax = 180_000;
 /** The barriers of strong reads wait for a write, up to this many, which every log has to keep. */
 const waitingBarriersMax = 50_000;
 const scanBytesMax = 64 * 1024;
+/** How many entries a new timeline reaches back for its first write. Each is a read of the log. */
+const lookBackMax = 256;
+
+type ArchiveJob = Pick<Job<ArchiveService>, 'calls' | 'release'>;
 
 export interface ArchiverOptions extends LeaderReportsOptions {
+  /** Starts the process of a session. */
+  readonly startJob: () => ArchiveJob;
   /** The last entry that `stockade recover` replaced in this node's log, or 0. */
   readonly neutralizedIndex: number;
   /** Whether the log may grow for the sake of the archive. */
@@ -76,7 +90,7 @@ export type ArchiveSection =
 
 /** A leader's connection to the store. It ends with the first failure. */
 interface Session {
-  readonly job: Job<ArchiveService>;
+  readonly job: ArchiveJob;
   readonly settings: StoreSettings;
   /** Set once the store has a segment of the timeline that this leader writes. */
   last?: Segment;
@@ -199,14 +213,34 @@ export class Archiver extends EventEmitter<{ started: []; forked: []; moved: [] 
     });
   }
 
-  /** Compares the last entry of a segment with this leader's log. */
-  async originOf({ lastIndex, lastTerm, lastDigest }: Segment): Promise<Origin> {
-    const { raft } = this.#options;
-    if (lastDigest === this.#session?.last?.lastDigest) return 'own';
-    if (lastIndex > raft.commitIndex || lastTerm > raft.softState.term) return 'foreign';
-    const [entry] = await this.#read(lastIndex, 1);
-    if (entry === undefined) return 'unknown';
-    return archivedDigest(entry) === lastDigest ? 'own' : 'foreign';
+  /** Compares a segment with this leader's log. */
+  originOf(segment: Segment): Promise<Origin> {
+    return originOfSegment(segment, this.#ownHistory().log);
+  }
+
+  /**
+   * Stores the entries up to `index` for a backup, including barriers that could otherwise wait.
+   *
+   * @throws CodedError `store_failed` if that takes too long, or `signal` aborts
+   */
+  async archiveThrough(index: number, signal: AbortSignal): Promise<void> {
+    const isOver = (): boolean => {
+      if (signal.aborted || this.#archivedIndex >= index) return true;
+      this.#backupIndex = index;
+      this.#skippedIndex = 0;
+      // Without a session, the task is waiting to retry a failure.
+      if (this.#session !== undefined && !this.#task.isRunning) this.#task.runNow();
+      return false;
+    };
+    await pollUntil(isOver, backlogMsMax, this.#options.clock);
+    if (this.#archivedIndex >= index) return;
+    throw new CodedError(
+      'store_failed',
+      `the archive has not reached the backup's entry ${index}`,
+      {
+        hint: 'See the alarm archive_failed.',
+      },
+    );
   }
 
   /** Waits briefly until the store has the entries that are applied now. */
@@ -376,7 +410,7 @@ export class Archiver extends EventEmitter<{ started: []; forked: []; moved: [] 
   }
 
   async #startSession(settings: StoreSettings): Promise<Session> {
-    const session: Session = { job: startArchiveJob(), settings };
+    const session: Session = { job: this.#options.startJob(), settings };
     this.#session = session;
     this.#useLocation(describeStore(settings));
     await session.job.calls.open({ settings, cluster: this.#cluster });
@@ -388,15 +422,14 @@ export class Archiver extends EventEmitter<{ started: []; forked: []; moved: [] 
   async #findTimeline(session: Session): Promise<void> {
     const { calls } = session.job;
     const previous = session.last?.timeline;
-    const own = this.#ownHistory();
     // In this order, another writer either notices the claim, or has its segments listed.
     await calls.takeClaim();
-    const survey = await calls.survey({ known: own.known }).catch((error: unknown) => {
+    const survey = await calls.survey({ known: this.#knownEnd }).catch((error: unknown) => {
       this.#seen = undefined;
       throw error;
     });
     await this.#confirmLeadership();
-    const choice = await chooseTimeline(survey, own);
+    const choice = await chooseTimeline(survey, this.#ownHistory());
     const { timeline, rivals } = choice;
     const forks = rivals
       .map((rival) => ({ earlier: Math.min(rival, timeline), later: Math.max(rival, timeline) }))
@@ -436,7 +469,11 @@ export class Archiver extends EventEmitter<{ started: []; forked: []; moved: [] 
       fromIndex = (await this.#read(index, 1))[0]?.index;
     }
     const previousEnd = this.#knownEnd?.index;
-    await this.#append(session, timeline, fromIndex ?? feed.settledIndex);
+    const firstIndex = fromIndex ?? feed.settledIndex;
+    const earlier = fromIndex === undefined ? await this.#readBackToWrite(firstIndex) : [];
+    await this.#append(session, timeline, firstIndex);
+    // These go second: on their own, they could look like the end of another writer's history.
+    if (earlier.length > 0) await calls.append({ timeline, entries: earlier });
     if (timeline === 1) return;
     // Another writer may have reacted to the first claim before there was anything to see.
     await calls.takeClaim();
@@ -445,6 +482,25 @@ export class Archiver extends EventEmitter<{ started: []; forked: []; moved: [] 
       { timeline, previousEnd },
       'the log does not continue the archive, which begins a new timeline',
     );
+  }
+
+  /**
+   * The entries before `firstIndex` that make a timeline begin with a write, or with entry 1. None
+   * if they are out of reach. A timeline of barriers cannot be proven to be this cluster's, so an
+   * idle cluster would begin another, with another backup, at each start.
+   */
+  async #readBackToWrite(firstIndex: number): Promise<readonly Entry[]> {
+    const { raft, neutralizedIndex } = this.#options;
+    const entries: Entry[] = [];
+    const limit = Math.max(neutralizedIndex, firstIndex - lookBackMax);
+    for (let index = firstIndex; index > limit; index--) {
+      const [entry] = await this.#read(index, 1);
+      // What precedes a recovery belongs to the earlier timeline.
+      if (entry === undefined || epochOf(entry.term) !== epochOf(raft.softState.term)) break;
+      if (index < firstIndex) entries.unshift(entry);
+      if (entry.kind === 'command' || index === 1) return entries;
+    }
+    return [];
   }
 
   /** What was found in one store says nothing about another. */
@@ -461,7 +517,11 @@ export class Archiver extends EventEmitter<{ started: []; forked: []; moved: [] 
     const { raft, neutralizedIndex } = this.#options;
     return {
       known: this.#knownEnd,
-      originOf: (segment) => this.originOf(segment),
+      log: {
+        lastIndex: raft.commitIndex,
+        term: raft.softState.term,
+        read: (index, bytesMax) => this.#read(index, bytesMax),
+      },
       // The run may have entries that a recovery has replaced, or the old cluster may add some.
       isRecovered: (last, startIndex) =>
         epochOf(last.lastTerm) !== epochOf(raft.softState.term) ||
@@ -470,7 +530,8 @@ export class Archiver extends EventEmitter<{ started: []; forked: []; moved: [] 
   }
 
   async #append(session: Session, timeline: number, fromIndex: number): Promise<void> {
-    const entries = await this.#read(fromIndex, uploadBytesMax);
+    // Barriers after the last write would need a second upload, and most of them can wait.
+    const entries = firstSegmentOf(await this.#read(fromIndex, uploadBytesMax));
     if (entries.length === 0) {
       throw new CodedError('store_failed', `the log no longer has entry ${fromIndex}`, {
         hint: 'The archive starts again from a new backup.',

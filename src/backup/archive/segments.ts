@@ -1,5 +1,9 @@
 // Writes and reads the segments of the archive: committed log entries in the encoding of the Raft
 // log, compressed, and encrypted like backups.
+//
+// A segment either ends with a write, or has only barriers. Its name has the digest of its last
+// entry, so the names alone identify the last write of a timeline, which is what proves whose
+// history the timeline holds (forks/compare-log.ts). Releases before 1.4 did not keep this rule.
 import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
@@ -15,7 +19,7 @@ import { entryDigest } from '#log/entry-digest.ts';
 import { decodeBatch, encodeBatch } from '#log/log-record.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import { formatOf, formatVersion, noBytes } from '#protocol/protobuf.ts';
-import type { Entry } from '#raft/types.ts';
+import { type Entry, logIndex, term } from '#raft/types.ts';
 import { refuseNewerFormat } from '#version.ts';
 
 /** Small segments are merged at either limit, or a store would gain an object every second. */
@@ -25,13 +29,32 @@ const mergeCount = 128;
 /** Far above `mergeBytes` plus the largest entry. */
 const segmentBytesMax = 64 * 1024 * 1024;
 
-/** Identifies an entry, even among logs that reuse its index and term. */
+/** Identifies a write. The digest of any other entry depends only on its index and term. */
 export const archivedDigest = (entry: Entry): string =>
   entryDigest(withoutRecords(entry)).slice(0, 16);
 
 /** A configuration holds the members and the password hashes. It changes no table. */
 const withoutRecords = (entry: Entry): Entry =>
   entry.kind === 'command' ? entry : { ...entry, kind: 'barrier', data: noBytes };
+
+type SegmentFields = Omit<Segment, 'name'>;
+
+/** Whether the digest in a segment's name is that of a write. */
+export const endsWithWrite = ({ lastIndex, lastTerm, lastDigest }: SegmentFields): boolean => {
+  const position = { index: logIndex(lastIndex), term: term(lastTerm) };
+  return lastDigest !== archivedDigest({ ...position, kind: 'barrier', data: noBytes });
+};
+
+/** Whether the name shows that a segment has no write: its period is empty, or it is one barrier. */
+export const hasOnlyBarriers = (segment: SegmentFields): boolean =>
+  segment.fromMs > segment.toMs ||
+  (segment.firstIndex === segment.lastIndex && !endsWithWrite(segment));
+
+/** The entries that fit into one segment: those up to the last write, or all if none is a write. */
+export const firstSegmentOf = (entries: readonly Entry[]): readonly Entry[] => {
+  const lastWrite = entries.findLastIndex(({ kind }) => kind === 'command');
+  return lastWrite < 0 ? entries : entries.slice(0, lastWrite + 1);
+};
 
 const checksumOf = (stem: string, content: Buffer): string =>
   createHash('sha256').update(stem).update(content).digest('hex').slice(0, 32);
@@ -59,11 +82,18 @@ export class SegmentWriter {
   }
 
   /**
-   * Stores consecutive entries, and returns the segment that has them.
+   * Stores consecutive entries, and returns the segment that has the last of them.
    *
    * @throws CodedError `store_failed`, `disk_full`, `config_invalid`
    */
   async append(timeline: TimelineId, entries: readonly Entry[]): Promise<Segment> {
+    const first = firstSegmentOf(entries);
+    const segment = await this.#appendSegment(timeline, first);
+    const barriers = entries.slice(first.length);
+    return barriers.length === 0 ? segment : this.#appendSegment(timeline, barriers);
+  }
+
+  async #appendSegment(timeline: TimelineId, entries: readonly Entry[]): Promise<Segment> {
     const own = { ...timeline, ...this.#describe(entries) };
     const batch = encodeBatch(
       entries.map((entry) => ({ kind: 'entry', entry: withoutRecords(entry) })),
@@ -72,11 +102,14 @@ export class SegmentWriter {
     const follows =
       previous?.timeline === own.timeline && previous.lastIndex + 1 === own.firstIndex;
     if (!follows) this.#parts = [];
-    const parts = this.#parts;
+    const hasWrites = !hasOnlyBarriers(own);
+    // Barriers merge only with barriers, or the merger's name would hide its last write.
+    const lastWithWrites = this.#parts.findLastIndex(({ segment }) => !hasOnlyBarriers(segment));
+    const parts = hasWrites ? this.#parts : this.#parts.slice(lastWithWrites + 1);
     const bytes = parts.reduce((sum, part) => sum + part.batch.length, batch.length);
     if (bytes < mergeBytes && parts.length < mergeCount) {
       const segment = await this.#put(own, batch);
-      parts.push({ segment, batch });
+      this.#parts.push({ segment, batch });
       return segment;
     }
     const all = [...parts.map(({ segment }) => segment), own];
@@ -84,8 +117,10 @@ export class SegmentWriter {
       {
         ...own,
         firstIndex: Math.min(...all.map(({ firstIndex }) => firstIndex)),
-        fromMs: Math.min(...all.map(({ fromMs }) => fromMs)),
-        toMs: Math.max(...all.map(({ toMs }) => toMs)),
+        ...(hasWrites && {
+          fromMs: Math.min(...all.map(({ fromMs }) => fromMs)),
+          toMs: Math.max(...all.map(({ toMs }) => toMs)),
+        }),
       },
       // Concatenated protobuf messages are one message.
       Buffer.concat([...parts.map((part) => part.batch), batch]),
@@ -121,12 +156,13 @@ export class SegmentWriter {
       lastIndex: last.index,
       lastTerm: last.term,
       lastDigest: archivedDigest(last),
-      fromMs: times[0] ?? nowMs,
+      // Without writes the period is empty: it begins after its end.
+      fromMs: times[0] ?? nowMs + 1,
       toMs: times.at(-1) ?? nowMs,
     };
   }
 
-  async #put(fields: Omit<Segment, 'name'>, batch: Buffer): Promise<Segment> {
+  async #put(fields: SegmentFields, batch: Buffer): Promise<Segment> {
     const recipients = this.#recipients;
     const compressed = gzipSync(batch, { level: constants.Z_BEST_SPEED });
     const content = recipients

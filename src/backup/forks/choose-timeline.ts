@@ -1,17 +1,24 @@
-// Decides which timeline a leader writes, and which others hold a competing history, by comparing
-// the digests in a store with its own log (docs/internals/formats/backup.md).
+// Decides which timeline a leader writes (docs/internals/formats/backup.md).
+//
+// A timeline should hold the entries of one log, and a restore takes the highest timeline. Both
+// assumptions fail when a copy of a node writes to its original's store. Another timeline that such
+// a second writer uses is called a rival here. The choice keeps three invariants:
+//
+// 1. A leader appends only to a timeline that its log provably continues (compare-log.ts). In any
+//    doubt it begins a new one, which costs a backup and is always safe.
+// 2. If a leader's timeline is not the highest, the higher ones are rivals. The caller marks each
+//    as a fork, so that a restore asks the operator instead of returning the rival's data.
+// 3. A cluster that is alone finds no rival, whatever its earlier leaders upload late.
 import type { Segment } from '#backup/store/object-names.ts';
+import { type OwnLog, originOfRun, originOfSegment } from './compare-log.ts';
 import type { KnownEnd, Survey, TimelineSurvey } from './survey.ts';
-
-/** Whose last entry a segment has. `unknown`: the log no longer reaches back to it. */
-export type Origin = 'own' | 'foreign' | 'unknown';
 
 /** What a confirmed leader knows of its cluster's history. */
 export interface OwnHistory {
-  readonly originOf: (segment: Segment) => Promise<Origin>;
+  readonly log: OwnLog;
   /** Whether `stockade recover` has run since the run from `startIndex` to `last` was written. */
   readonly isRecovered: (last: Segment, startIndex: number) => boolean;
-  /** Nodes keep it in memory, so it shows that the cluster has been running since. */
+  /** Nodes keep this only in memory, so it is undefined after the whole cluster has restarted. */
   readonly known: KnownEnd | undefined;
 }
 
@@ -25,29 +32,17 @@ export type TimelineChoice = { readonly timeline: number; readonly rivals: reado
     }
 );
 
+/** Continues the highest timeline that the log continues, or else begins one above all others. */
 export const chooseTimeline = async (survey: Survey, own: OwnHistory): Promise<TimelineChoice> => {
-  const { timelines } = survey;
-  const { known } = own;
+  const numbers = survey.timelines.map(({ timeline }) => timeline);
   const last = await findContinuation(survey, own);
   if (last !== undefined) {
-    const { timeline } = last;
-    const rivals = timelines.map((one) => one.timeline).filter((other) => other > timeline);
-    return { kind: 'continue', timeline, last, rivals };
+    const rivals = numbers.filter((other) => other > last.timeline);
+    return { kind: 'continue', timeline: last.timeline, last, rivals };
   }
-  const newest = timelines.at(-1);
-  const rivals: number[] = [];
-  let shared: KnownEnd | undefined;
-  // A cluster that has just started cannot tell a rival from the history that it replaces.
-  for (const one of timelines.filter(({ timeline }) => known && timeline >= known.timeline)) {
-    const index = await findDivergence(one, own);
-    if (index === undefined) continue;
-    rivals.push(one.timeline);
-    if (one.timeline === known?.timeline) shared = { timeline: one.timeline, index };
-  }
-  if (known === undefined && newest?.mixedIndex !== undefined) rivals.push(newest.timeline);
-  // The store may look empty only because it is not mounted.
-  const timeline = Math.max(newest?.timeline ?? 0, known?.timeline ?? 0) + 1;
-  return { kind: 'begin', timeline, rivals, shared };
+  // The known timeline counts too: the store may look empty only because it is not mounted.
+  const timeline = Math.max(numbers.at(-1) ?? 0, own.known?.timeline ?? 0) + 1;
+  return { kind: 'begin', timeline, ...(await findRivalsOfNewTimeline(survey, own)) };
 };
 
 /** Whether a restore would take entries that are not this cluster's, with no marker to stop it. */
@@ -56,9 +51,10 @@ export const hasUnmarkedRival = async (
   timeline: number,
   own: OwnHistory,
 ): Promise<boolean> => {
-  for (const one of survey.timelines) {
-    if (one.timeline > timeline && !isMarked(survey, timeline, one.timeline)) return true;
-    if (one.timeline === timeline && (await findDivergence(one, own)) !== undefined) return true;
+  for (const stored of survey.timelines) {
+    if (stored.timeline > timeline && !isMarked(survey, timeline, stored.timeline)) return true;
+    if (stored.timeline !== timeline) continue;
+    if ((await findDivergence(stored, own)) !== undefined) return true;
   }
   return false;
 };
@@ -67,48 +63,85 @@ export const hasUnmarkedRival = async (
 export const isMarked = ({ markers }: Survey, earlier: number, later: number): boolean =>
   markers.some((one) => one.kind === 'fork' && one.earlier === earlier && one.later === later);
 
-/** The last segment of the highest timeline that the log continues. */
+/** The segment after which the leader may append. Each higher timeline can overrule a lower one. */
 const findContinuation = async (survey: Survey, own: OwnHistory): Promise<Segment | undefined> => {
   let found: Segment | undefined;
-  for (const one of survey.timelines) {
-    const { timeline, last, startIndex } = one;
-    // An idle rival's timeline ends with an entry that both have.
-    const isRival = found !== undefined && isMarked(survey, found.timeline, timeline);
-    if (isRival && (last?.lastIndex ?? 0) <= (found?.lastIndex ?? 0)) continue;
-    if (last === undefined) {
-      // It has lost its segments. Its backups would hide what an earlier timeline gains.
-      found = undefined;
-      continue;
-    }
-    const continues =
-      !hasMoved(survey, last) &&
-      !own.isRecovered(last, startIndex) &&
-      (await own.originOf(last)) === 'own' &&
-      (await findDivergence(one, own)) === undefined;
-    if (continues) found = last;
+  for (const stored of survey.timelines) {
+    if (found !== undefined && isIdleRival(survey, stored, found)) continue;
+    const relation = await relationToLog(survey, stored, own);
+    if (relation === 'continued') found = stored.end?.last;
+    // A restore would prefer this timeline to a lower one, and to call it a rival might be a false
+    // alarm. Only a new timeline above it avoids both.
+    else if (relation === 'undecidable') found = undefined;
   }
   return found;
 };
 
-/** Whether another timeline goes on from this segment, as when a rival's entries are discarded. */
-const hasMoved = ({ markers, timelines }: Survey, last: Segment): boolean =>
+/** A known rival that has written nothing yet ends with an entry that this log has too. */
+const isIdleRival = (survey: Survey, stored: TimelineSurvey, ownLast: Segment): boolean =>
+  isMarked(survey, ownLast.timeline, stored.timeline) &&
+  (stored.end?.last.lastIndex ?? 0) <= ownLast.lastIndex;
+
+const relationToLog = async (
+  survey: Survey,
+  stored: TimelineSurvey,
+  own: OwnHistory,
+): Promise<'continued' | 'separate' | 'undecidable'> => {
+  const { timeline, end, startIndex } = stored;
+  if (end === undefined) return 'undecidable';
+  if (hasBranchedOff(survey, end.last) || own.isRecovered(end.last, startIndex)) return 'separate';
+  const provenIndex = own.known?.timeline === timeline ? own.known.index : 0;
+  const origin = await originOfRun(end, own.log, provenIndex);
+  if (origin === 'foreign' || origin === 'unknown') return 'separate';
+  if ((await findDivergence(stored, own)) !== undefined) return 'separate';
+  return origin === 'own' ? 'continued' : 'undecidable';
+};
+
+/**
+ * Whether another timeline goes on from this segment. Once a rival's entries are discarded, the
+ * timeline that the cluster has left ends with the cluster's own entries again, but stays closed.
+ */
+const hasBranchedOff = ({ markers, timelines }: Survey, last: Segment): boolean =>
   markers
     .filter((marker) => marker.kind === 'branch')
     .filter(({ parent, index }) => parent === last.timeline && index >= last.lastIndex)
     .some((branch) => timelines.some(({ timeline }) => timeline === branch.timeline));
 
-/** The entry after which a timeline may not be this cluster's. Undefined if nothing is foreign. */
+/** Foreign entries show a rival only if they were stored while this cluster was running. */
+const findRivalsOfNewTimeline = async ({ timelines }: Survey, own: OwnHistory) => {
+  const { known } = own;
+  if (known === undefined) {
+    // A cluster that has just started may replace the stored history on purpose, as after a
+    // recovery. Only a timeline that contradicts itself proves that there were two writers.
+    const newest = timelines.at(-1);
+    return { rivals: newest?.mixedIndex === undefined ? [] : [newest.timeline], shared: undefined };
+  }
+  const rivals: number[] = [];
+  let shared: KnownEnd | undefined;
+  for (const stored of timelines.filter(({ timeline }) => timeline >= known.timeline)) {
+    const index = await findDivergence(stored, own);
+    if (index === undefined) continue;
+    rivals.push(stored.timeline);
+    if (stored.timeline === known.timeline) shared = { timeline: known.timeline, index };
+  }
+  return { rivals, shared };
+};
+
+/**
+ * The entry after which a timeline may not be this cluster's. Undefined if nothing is foreign.
+ * A new segment that cannot be compared is no evidence of a rival, but may be the rival's first.
+ */
 const findDivergence = async (
   { samples, mixedIndex }: TimelineSurvey,
-  { originOf, known }: OwnHistory,
+  { log, known }: OwnHistory,
 ): Promise<number | undefined> => {
   const foreign = mixedIndex === undefined ? [] : [mixedIndex];
   const doubtful: number[] = [];
   for (const segment of samples) {
-    const origin = await originOf(segment);
+    const origin = await originOfSegment(segment, log);
     const isNew = segment.lastIndex > (known?.index ?? 0);
     if (origin === 'foreign') foreign.push(segment.firstIndex - 1);
-    else if (origin === 'unknown' && isNew) doubtful.push(segment.firstIndex - 1);
+    else if (origin !== 'own' && isNew) doubtful.push(segment.firstIndex - 1);
   }
   return foreign.length === 0 ? undefined : Math.min(...foreign, ...doubtful);
 };

@@ -9,6 +9,19 @@ import { formatTime } from '#io/time-text.ts';
 export const segmentsOf = ({ segments }: Catalog, id: TimelineId): readonly Segment[] =>
   segments.filter(({ cluster, timeline }) => cluster === id.cluster && timeline === id.timeline);
 
+/** The segments that share an entry with another, in the order of their first entries. */
+export const overlappingSegments = (segments: readonly Segment[]): readonly Segment[] => {
+  const found = new Set<Segment>();
+  let furthest: Segment | undefined;
+  for (const segment of segments.toSorted((left, right) => left.firstIndex - right.firstIndex)) {
+    if (furthest !== undefined && segment.firstIndex <= furthest.lastIndex) {
+      found.add(furthest).add(segment);
+    }
+    if (furthest === undefined || segment.lastIndex > furthest.lastIndex) furthest = segment;
+  }
+  return [...found];
+};
+
 /**
  * The entry after which the segments of a timeline cannot come from one log, if there is one. In a
  * log, an index has one entry, and terms never decrease.
@@ -87,11 +100,12 @@ export const withSharedPast = (all: Catalog, run: Run): Run => {
   );
   if (parent === undefined) return run;
   const backups = parent.backups.filter(({ index }) => index <= branch.index);
-  const segments = parent.segments.filter(({ lastIndex }) => lastIndex <= branch.index);
+  const isShared = ({ lastIndex }: Segment): boolean => lastIndex <= branch.index;
   return {
     ...run,
     startIndex: parent.startIndex,
     backups: [...backups, ...run.backups],
-    segments: [...segments, ...run.segments],
+    segments: [...parent.segments.filter(isShared), ...run.segments],
+    duplicates: [...parent.duplicates.filter(isShared), ...run.duplicates],
   };
 };

@@ -2,9 +2,10 @@
 import type { Catalog } from '#backup/store/catalog.ts';
 import type { Marker } from '#backup/store/markers.ts';
 import type { Segment } from '#backup/store/object-names.ts';
-import { findMixedIndex, segmentsOf } from './histories.ts';
+import { type RunEnd, runEndOf } from './compare-log.ts';
+import { findMixedIndex, overlappingSegments, segmentsOf, withSharedPast } from './histories.ts';
 
-/** Of each kind, because each costs the leader a read of its log. */
+/** Bounds the overlapping samples, and the new ones. Each costs the leader a read of its log. */
 const samplesMax = 16;
 
 /** The last entry that a node knows its own cluster to have archived. */
@@ -15,11 +16,11 @@ export interface KnownEnd {
 
 export interface TimelineSurvey {
   readonly timeline: number;
-  /** The entry before the run that ends with `last`. */
+  /** The entry before the timeline's last run. */
   readonly startIndex: number;
   /** Undefined if the timeline has only backups. */
-  readonly last: Segment | undefined;
-  /** Where another history would show: at the end, after the known end, and in overlaps. */
+  readonly end: RunEnd | undefined;
+  /** Where another history would show: at both ends, after the known end, and in overlaps. */
   readonly samples: readonly Segment[];
   /** See {@link findMixedIndex}. */
   readonly mixedIndex: number | undefined;
@@ -42,36 +43,23 @@ export const surveyOf = (
     const run = catalog.runs.findLast(
       (one) => one.timeline === timeline && one.segments.length > 0,
     );
-    const last = run?.segments.at(-1);
+    const end = run && runEndOf(withSharedPast(catalog, run));
     const segments = segmentsOf(catalog, { cluster, timeline });
     const unknown = segments.filter(
       ({ lastIndex }) => timeline === known?.timeline && lastIndex > known.index,
     );
     const samples = new Set([
-      ...overlapping(segments).slice(-samplesMax),
+      ...overlappingSegments(segments).slice(-samplesMax),
       ...unknown.slice(0, samplesMax),
-      ...(last === undefined ? [] : [last]),
+      ...[run?.segments[0], end?.lastWithWrites, end?.last].filter((one) => one !== undefined),
     ]);
     return {
       timeline,
       startIndex: run?.startIndex ?? 0,
-      last,
+      end,
       samples: [...samples],
       mixedIndex: findMixedIndex(segments),
     };
   });
   return { timelines, markers: catalog.markers };
-};
-
-/** `segments` are in the order of their first entries. */
-const overlapping = (segments: readonly Segment[]): readonly Segment[] => {
-  const found = new Set<Segment>();
-  let furthest: Segment | undefined;
-  for (const segment of segments) {
-    if (furthest !== undefined && segment.firstIndex <= furthest.lastIndex) {
-      found.add(furthest).add(segment);
-    }
-    if (furthest === undefined || segment.lastIndex > furthest.lastIndex) furthest = segment;
-  }
-  return [...found];
 };

@@ -1,14 +1,15 @@
 // Rebuilds a database from a backup and the archived entries after it. This process downloads and
 // decrypts them, and a SQLite job opens and applies them.
-import { type ArchiveSource, archivedDigest, readEntries } from '#backup/archive/segments.ts';
+import type { ArchiveSource } from '#backup/archive/segments.ts';
 import { fetchChunks } from '#backup/fetch-backup.ts';
 import type { StartSqliteJob } from '#backup/sqlite/sqlite-job.ts';
 import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
-import { type Manifest, readManifest, type Segment } from '#backup/store/object-names.ts';
+import { type Manifest, readManifest } from '#backup/store/object-names.ts';
 import type { FileContent } from '#db/backup/backup-state.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { Entry } from '#raft/types.ts';
+import { readPlannedEntries } from './planned-entries.ts';
 import { isListed, planRestore, type RestorePlan, type RestoreTarget } from './target.ts';
 
 /** Bounds the memory of a transaction, and the time between reports of progress. */
@@ -87,7 +88,7 @@ export const restoreDatabase = async (
   options: ReplayOptions,
 ): Promise<RestoredDatabase> => {
   const { store, identities, path, effects, onProgress } = options;
-  const { run, lastIndex } = plan;
+  const { lastIndex } = plan;
   const { name, index } = plan.backup;
   const manifest = await readManifest(store, name);
   await using job = options.startSqlite({ directory: `${path}.replay` });
@@ -99,10 +100,8 @@ export const restoreDatabase = async (
     identities,
   );
   await job.calls.startReplay({ path: job.path, name, index });
-  const ends = Map.groupBy([...run.segments, ...run.duplicates], (segment) => segment.lastIndex);
   let done = 0;
-  for await (const entries of readEntries(options, run.segments, index, lastIndex)) {
-    requireSameEntries(entries, ends);
+  for await (const entries of readPlannedEntries(options, plan)) {
     for (const batch of batchesOf(entries)) {
       await job.calls.apply(batch);
       done += batch.length;
@@ -123,24 +122,6 @@ export const restoreDatabase = async (
     rows,
     otherEngines: end.otherEngines,
   };
-};
-
-/** Overlapping segments of two histories in the same term cannot be told apart by their names. */
-const requireSameEntries = (
-  entries: readonly Entry[],
-  segmentsByEnd: ReadonlyMap<number, readonly Segment[]>,
-): void => {
-  for (const entry of entries) {
-    const other = segmentsByEnd
-      .get(entry.index)
-      ?.find((one) => one.lastDigest !== archivedDigest(entry));
-    if (other === undefined) continue;
-    throw new CodedError(
-      'backup_invalid',
-      `timeline ${other.timeline} mixes two histories: ${other.name} has another entry ${entry.index}`,
-      { hint: `Restore another timeline, or with --before ${other.firstIndex}.` },
-    );
-  }
 };
 
 async function* download(

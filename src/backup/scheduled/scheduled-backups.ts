@@ -157,9 +157,10 @@ export class ScheduledBackups {
         const isInLog =
           index <= raft.commitIndex &&
           term === (raft.termAt(logIndex(index)) ?? raft.softState.term);
+        if (!isInLog) return false;
         // Archiving the entry shows whether another history has taken over the backup's timeline.
-        await archiver.flush();
-        return isInLog && archiver.status().timeline === task.timeline;
+        await archiver.archiveThrough(index, signal);
+        return archiver.status().timeline === task.timeline;
       },
       progress: (progress) => {
         this.#progress = { pid: job.pid, ...progress };

@@ -32,7 +32,10 @@ export interface Segment extends TimelineId {
   readonly lastTerm: number;
   /** The first 16 digits of the last entry's digest. */
   readonly lastDigest: string;
-  /** The lowest and highest time of its writes, in milliseconds since the Unix epoch. */
+  /**
+   * The lowest and highest time of its writes, in milliseconds since the Unix epoch. Without
+   * writes, `toMs` is the time of the upload, and since 1.4 `fromMs` is higher.
+   */
   readonly fromMs: number;
   readonly toMs: number;
 }

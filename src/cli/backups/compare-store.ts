@@ -1,6 +1,6 @@
 // Tells an operator who recovers a quorum whether the archive has writes that the survivors lack.
 import { resolve } from 'node:path';
-import { archivedDigest } from '#backup/archive/segments.ts';
+import { originOfRun, runEndOf } from '#backup/forks/compare-log.ts';
 import { forkedTimelines, withSharedPast } from '#backup/forks/histories.ts';
 import { describeStore } from '#backup/store/backup-store.ts';
 import { type Catalog, type Run, readCatalog } from '#backup/store/catalog.ts';
@@ -111,10 +111,11 @@ const newestStates = (catalog: Catalog, cluster: string): readonly Run[] => {
 };
 
 /** A log can be long enough, and yet end with entries that were never committed. */
-const hasEndOf = async ({ lastIndex, stopped }: StoppedNode, run: Run): Promise<boolean> => {
+const hasEndOf = async (node: StoppedNode, run: Run): Promise<boolean> => {
+  const { lastIndex, lastTerm: term, stopped } = node;
   if (run.lastIndex > lastIndex) return false;
-  const last = run.segments.at(-1);
-  if (last === undefined || last.lastIndex <= stopped.log.recovered.compactedIndex) return true;
-  const [entry] = await stopped.log.read(logIndex(last.lastIndex), 1);
-  return entry !== undefined && archivedDigest(entry) === last.lastDigest;
+  const read = async (index: number, bytesMax: number) =>
+    index > stopped.log.recovered.compactedIndex ? stopped.log.read(logIndex(index), bytesMax) : [];
+  const end = runEndOf(run);
+  return end === undefined || (await originOfRun(end, { lastIndex, term, read })) !== 'foreign';
 };

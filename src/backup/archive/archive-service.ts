@@ -1,0 +1,66 @@
+// The archiver's requests to the store. They run in a process of their own (archive-main.ts).
+
+import { Claim } from '#backup/forks/claim.ts';
+import { type KnownEnd, surveyOf } from '#backup/forks/survey.ts';
+import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
+import { readCatalog } from '#backup/store/catalog.ts';
+import { type Marker, writeMarker } from '#backup/store/markers.ts';
+import type { Segment } from '#backup/store/object-names.ts';
+import { type Expectation, inspectStore } from '#backup/watch/inspect-store.ts';
+import { invariant } from '#invariant.ts';
+import type { NodeEffects } from '#io/effects.ts';
+import type { Entry } from '#raft/types.ts';
+import { SegmentWriter } from './segments.ts';
+
+interface OpenArchive {
+  readonly store: BackupStore;
+  readonly cluster: string;
+  readonly writer: SegmentWriter;
+  readonly claim: Claim;
+}
+
+export const createArchiveService = (
+  openStore: (settings: StoreSettings) => Promise<BackupStore>,
+  { clock, random }: Pick<NodeEffects, 'clock' | 'random'>,
+) => {
+  let archive: OpenArchive | undefined;
+
+  const opened = (): OpenArchive => {
+    invariant(archive !== undefined, 'the first call opens the store');
+    return archive;
+  };
+
+  return {
+    /** The first call. `cluster` is a short ID. */
+    open: async ({ settings, cluster }: { settings: StoreSettings; cluster: string }) => {
+      const store = await openStore(settings);
+      const writer = new SegmentWriter(store, settings.recipients, clock);
+      archive = { store, cluster, writer, claim: new Claim(store, cluster, random) };
+    },
+
+    takeClaim: () => opened().claim.take(),
+    isClaimLost: () => opened().claim.isLost(),
+    mark: (marker: Marker) => writeMarker(opened().store, marker),
+
+    survey: ({ known }: { known: KnownEnd | undefined }) => {
+      const { store, cluster, writer } = opened();
+      return writer.sweep(async () => surveyOf(await readCatalog(store, cluster), cluster, known));
+    },
+
+    append: ({ timeline, entries }: { timeline: number; entries: readonly Entry[] }) => {
+      const { cluster, writer } = opened();
+      return writer.append({ cluster, timeline }, entries);
+    },
+
+    /** `removeError` says why merged segments cannot be deleted, or is empty. */
+    inspect: ({ last, expected }: { last: Segment; expected: Expectation }) => {
+      const { store, writer } = opened();
+      return writer.sweep(async (removeError) => ({
+        ...(await inspectStore(store, last, expected)),
+        removeError,
+      }));
+    },
+  };
+};
+
+export type ArchiveService = ReturnType<typeof createArchiveService>;

@@ -5,7 +5,7 @@ import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
 import type { SqliteJob } from '#backup/sqlite/sqlite-job.ts';
 import type { Manifest } from '#backup/store/object-names.ts';
-import type { BackupAuthor, FileContent } from '#db/backup/backup-state.ts';
+import type { FileContent } from '#db/backup/backup-state.ts';
 import { gunzipChunks, isGzip } from '#db/backup/compression.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { CodedError } from '#errors.ts';
@@ -21,10 +21,13 @@ const invalidBackupError = (reason: string): CodedError =>
     hint: 'Choose another backup with --name. To list them, run stockade backups --store FILE.',
   });
 
+/** The size of a file, and its hexadecimal SHA-256. */
+export type Checksum = Pick<Manifest, 'bytes' | 'sha256'>;
+
 /** Passes chunks through, and throws if their size or digest differs from the manifest. */
 export async function* verifyChunks(
   chunks: AsyncIterable<Buffer>,
-  { bytes: expectedBytes, sha256 }: Pick<Manifest, 'bytes' | 'sha256'>,
+  { bytes: expectedBytes, sha256 }: Checksum,
 ): AsyncGenerator<Buffer> {
   const hash = createHash('sha256');
   let bytes = 0;
@@ -40,6 +43,14 @@ export async function* verifyChunks(
   if (hash.digest('hex') !== sha256) throw invalidBackupError('is corrupt: its digest differs');
 }
 
+/** Reads a stream to its end. @throws as {@link verifyChunks} */
+export const requireChecksum = async (
+  chunks: AsyncIterable<Buffer>,
+  expected: Checksum,
+): Promise<void> => {
+  for await (const _chunk of verifyChunks(chunks, expected));
+};
+
 /** Decompresses the stream if it starts with the gzip signature. */
 export async function* decompressIfGzip(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   const iterator = chunks[Symbol.asyncIterator]();
@@ -54,6 +65,18 @@ export async function* decompressIfGzip(chunks: AsyncIterable<Buffer>): AsyncGen
   else yield* allChunks();
 }
 
+/** As {@link decompressIfGzip}. @throws CodedError `backup_invalid` */
+export async function* decompressBackup(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  try {
+    yield* decompressIfGzip(chunks);
+  } catch (error) {
+    if (error instanceof Error && 'code' in error && String(error.code).startsWith('Z_')) {
+      throw invalidBackupError(`cannot be uncompressed: ${error.message}`);
+    }
+    throw error;
+  }
+}
+
 const writeChunks = async (
   chunks: AsyncIterable<Buffer>,
   path: string,
@@ -63,24 +86,17 @@ const writeChunks = async (
   using file = files.create(path);
   let bytes = 0;
   let nextCheckBytes = 0;
-  try {
-    for await (const chunk of chunks) {
-      if (bytesMax !== undefined && bytes + chunk.length > bytesMax) {
-        throw invalidBackupError('holds a larger database than its manifest says');
-      }
-      if (bytes >= nextCheckBytes) {
-        requireDiskSpace(dirname(path), spaceCheckBytes, files);
-        nextCheckBytes = bytes + spaceCheckBytes;
-      }
-      file.write([chunk], bytes);
-      countBulk(chunk.length);
-      bytes += chunk.length;
+  for await (const chunk of chunks) {
+    if (bytesMax !== undefined && bytes + chunk.length > bytesMax) {
+      throw invalidBackupError('holds a larger database than its manifest says');
     }
-  } catch (error) {
-    if (error instanceof Error && 'code' in error && String(error.code).startsWith('Z_')) {
-      throw invalidBackupError(`cannot be uncompressed: ${error.message}`);
+    if (bytes >= nextCheckBytes) {
+      requireDiskSpace(dirname(path), spaceCheckBytes, files);
+      nextCheckBytes = bytes + spaceCheckBytes;
     }
-    throw error;
+    file.write([chunk], bytes);
+    countBulk(chunk.length);
+    bytes += chunk.length;
   }
 };
 
@@ -96,14 +112,13 @@ export const fetchChunks = async (
   { path, calls }: SqliteJob,
   files: FileSystem,
   identities: readonly string[] = [],
-  author: BackupAuthor = 'unknown',
 ): Promise<FileContent> => {
   const source = manifest === undefined ? chunks : verifyChunks(chunks, manifest);
   const encrypted =
     manifest === undefined ? identities.length > 0 : manifest.recipients !== undefined;
-  const plain = decompressIfGzip(encrypted ? decrypt(source, identities) : source);
+  const plain = decompressBackup(encrypted ? decrypt(source, identities) : source);
   await writeChunks(plain, path, manifest?.databaseBytes, files);
-  const content = await calls.verify({ path, isPrivateCopy: true, author });
+  const content = await calls.verify({ path, isPrivateCopy: true });
   if (manifest !== undefined && content.digest !== manifest.content) {
     throw invalidBackupError('does not match its source database: its content hash differs');
   }

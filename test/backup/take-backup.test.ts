@@ -2,17 +2,19 @@
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { gunzipSync } from 'node:zlib';
 import { fetchChunks } from '#backup/fetch-backup.ts';
 import type { BackupStore } from '#backup/store/backup-store.ts';
 import { expiredObjects, readCatalog } from '#backup/store/catalog.ts';
 import { backupFrom, manifestNameOf, readManifest } from '#backup/store/object-names.ts';
 import { openStore, readStoreSettings } from '#backup/store/open-store.ts';
+import { writeVerifiedCopy } from '#db/backup/verified-copy.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { S3Server } from '#test/backup/store/s3-server.ts';
 import { convertedBytes, fileOf, stepsOf } from '#test/db/load/support.ts';
+import { effects } from '#test/db/support.ts';
 import { ArchivedDatabase, cluster, dayMs, refusal, startSqlite } from './support.ts';
 
 test('a backup matches its manifest, and unchanged data is not stored again', async (t) => {
@@ -241,3 +243,33 @@ for (const [direction, jumpMs] of [
     }
   });
 }
+
+/** Returns the queries that the source has run. `onOpen` runs before the copy is compared. */
+const copyWith = async (t: TestContext, onOpen: (path: string) => void) => {
+  const { directory } = new ArchivedDatabase(t, ["CREATE TABLE t AS SELECT 'original' AS a"]);
+  const path = join(directory, 'copy');
+  const open: typeof systemFiles.open = (name, mode) => {
+    if (name.endsWith('-wal')) onOpen(path);
+    return systemFiles.open(name, mode);
+  };
+  const source = { ...effects, dataDirectory: directory, files: { ...systemFiles, open } };
+  const scans: string[] = [];
+  await writeVerifiedCopy(source, path, false, (snapshot) => {
+    const { prepare } = snapshot;
+    Object.assign(snapshot, {
+      prepare: (sql: string) => {
+        scans.push(sql);
+        return prepare(sql);
+      },
+    });
+  });
+  return scans;
+};
+
+const changeRow = (path: string): void =>
+  writeFileSync(path, readFileSync(path, 'latin1').replace('original', 'modified'), 'latin1');
+
+test('a copy is compared with its source by pages, and a changed row fails the backup', async (t) => {
+  assert.deepEqual(await copyWith(t, () => undefined), [], 'no row of the source is read');
+  await assert.rejects(copyWith(t, changeRow), refusal('backup_invalid', /content hash differs/));
+});

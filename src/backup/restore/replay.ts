@@ -110,7 +110,7 @@ export const restoreDatabase = async (
   }
   const end = await job.calls.finishReplay();
   if (lastIndex > index) {
-    content = await job.calls.verify({ path: job.path, isPrivateCopy: true, author: 'unknown' });
+    content = await job.calls.verify({ path: job.path, isPrivateCopy: true });
   }
   await job.moveResult(path);
   const { digest, rows } = content;

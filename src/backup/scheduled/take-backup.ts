@@ -1,8 +1,17 @@
-// Takes one scheduled backup, if it is due or the archive needs it: copies, compresses, encrypts,
-// uploads and verifies it, and writes the manifest. Then removes what has expired.
+// Takes one scheduled backup, if it is due or the archive needs it, and then removes what has
+// expired.
+//
+// The manifest is written last, and only if a chain of checks leads from the node's database to the
+// stored object: a SQLite job verifies its copy and reports the file's SHA-256, the compressed file
+// must decompress to that SHA-256, and the download must have the SHA-256 of the upload.
 
 import { encrypt } from '#backup/encryption.ts';
-import { fetchChunks, verifyChunks } from '#backup/fetch-backup.ts';
+import {
+  type Checksum,
+  decompressBackup,
+  requireChecksum,
+  verifyChunks,
+} from '#backup/fetch-backup.ts';
 import { forkedTimelines } from '#backup/forks/histories.ts';
 import { type ArchiveIdentity, updateRecords } from '#backup/lineage/records.ts';
 import { expiredInLineage } from '#backup/lineage/retention.ts';
@@ -171,11 +180,15 @@ class BackupTaker {
     await this.#requireCommitted(copy);
     const state = this.#describe(copy, last, firstElapsedMs);
     await job.moveResult(path);
-    const backup = openUnlinked(path, files);
+    const backup = { ...openUnlinked(path, files), sha256: copy.sha256 };
     const file = await prepareForUpload(backup, compress, path, files);
     try {
       const { bytes, sha256 } = file;
-      return await this.#send(file, { ...state, databaseBytes: backup.bytes, bytes, sha256 });
+      return await this.#send(
+        file,
+        { ...state, databaseBytes: backup.bytes, bytes, sha256 },
+        backup,
+      );
     } finally {
       file.close();
     }
@@ -257,30 +270,43 @@ class BackupTaker {
     this.#onProgress({ phase, bytes: 0, bytesAll: 0 });
   }
 
-  async #send(file: UploadableBackup, manifest: Manifest): Promise<BackupResult> {
+  async #send(
+    file: UploadableBackup,
+    manifest: Manifest,
+    database: Checksum,
+  ): Promise<BackupResult> {
     const { recipients, readBack } = this.#task;
     // The node has no private key, so it checks the content before it encrypts.
-    if (!readBack || recipients !== undefined) await this.#verify(chunksOf(file), manifest);
-    if (recipients === undefined) return this.#upload(file, manifest);
+    if (!readBack || recipients !== undefined)
+      await this.#verify(chunksOf(file), manifest, database);
+    if (recipients === undefined) return this.#upload(file, manifest, database);
     const path = newBackupPath(this.#source);
     const encrypted = await spool(encrypt(chunksOf(file), recipients), path, this.#effects.files);
     try {
       const { bytes, sha256 } = encrypted;
       const name = `${manifest.name}.age`;
-      return await this.#upload(encrypted, { ...manifest, name, recipients, bytes, sha256 });
+      return await this.#upload(
+        encrypted,
+        { ...manifest, name, recipients, bytes, sha256 },
+        database,
+      );
     } finally {
       encrypted.close();
     }
   }
 
-  async #upload(file: UploadableBackup, manifest: Manifest): Promise<BackupResult> {
+  async #upload(
+    file: UploadableBackup,
+    manifest: Manifest,
+    database: Checksum,
+  ): Promise<BackupResult> {
     const { name, index, content, bytes, databaseBytes } = manifest;
     this.#onProgress({ phase: 'sending', bytes: 0, bytesAll: bytes });
     await this.#store.put(name, file, (sentBytes) => {
       this.#onProgress({ phase: 'sending', bytes: sentBytes, bytesAll: bytes });
     });
     try {
-      if (this.#task.readBack) await this.#verify(this.#store.get(name), manifest);
+      if (this.#task.readBack) await this.#verify(this.#store.get(name), manifest, database);
       const text = `${JSON.stringify(manifest, undefined, 2)}\n`;
       await writeObject(this.#store, manifestNameOf(name), Buffer.from(text));
     } catch (error) {
@@ -290,15 +316,11 @@ class BackupTaker {
     return { kind: 'stored', name, lastMs: this.#createdMs, index, content, bytes, databaseBytes };
   }
 
-  async #verify(chunks: AsyncIterable<Buffer>, manifest: Manifest): Promise<void> {
+  /** `database` is the checksum of the verified copy, which encrypted chunks do not reveal. */
+  #verify(chunks: AsyncIterable<Buffer>, manifest: Manifest, database: Checksum): Promise<void> {
     this.#reportPhase('verifying');
-    if (manifest.recipients !== undefined) {
-      for await (const _chunk of verifyChunks(chunks, manifest));
-      return;
-    }
-    const { files, startSqlite } = this.#effects;
-    await using job = startSqlite({ directory: newBackupPath(this.#source) });
-    await fetchChunks(chunks, manifest, job, files, [], 'own');
+    if (manifest.recipients !== undefined) return requireChecksum(chunks, manifest);
+    return requireChecksum(decompressBackup(verifyChunks(chunks, manifest)), database);
   }
 }
 

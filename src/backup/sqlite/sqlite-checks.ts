@@ -16,7 +16,9 @@ const state = { engine: word, load: word, index: count(), term: count(), cluster
 export const sqliteChecks: ChildChecks<SqliteService> = {
   replies: {
     inspect: shapeOf(fields(state)),
-    copy: shapeOf(fields({ ...state, content: digest, rows: count(), openedMs: dateMs })),
+    copy: shapeOf(
+      fields({ ...state, content: digest, rows: count(), sha256: digest, openedMs: dateMs }),
+    ),
     verify: shapeOf(fields({ digest, rows: count() })),
     startReplay: ignored,
     apply: ignored,

@@ -1,12 +1,11 @@
 // All that backups, restores and drills do with SQLite. It needs no store, key or socket.
 import { dirname } from 'node:path';
-import { type BackupAuthor, verifyBackupFile } from '#db/backup/backup-state.ts';
-import { writeBackup } from '#db/backup/create-backup.ts';
+import { verifyBackupFile } from '#db/backup/backup-state.ts';
+import { writeVerifiedCopy } from '#db/backup/verified-copy.ts';
 import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
 import { convertFile } from '#db/load/convert-file.ts';
 import { lastLoadId } from '#db/load/load-store.ts';
 import { copiesOnDisk } from '#db/load/upload.ts';
-import { hashContent } from '#db/reader/content-hash.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { type Engine, openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles, fileBytes } from '#db/storage/database-files.ts';
@@ -35,7 +34,6 @@ interface CopyRequest {
 interface VerifyRequest {
   readonly path: string;
   readonly isPrivateCopy: boolean;
-  readonly author: BackupAuthor;
 }
 
 export const createSqliteService = (effects: NodeEffects) => {
@@ -54,25 +52,19 @@ export const createSqliteService = (effects: NodeEffects) => {
       return stateOf(engine);
     },
 
-    /** Writes a backup for replay. It has no write that is later than `openedMs`. */
+    /** Writes and verifies a backup for replay. It has no write that is later than `openedMs`. */
     copy: async ({ dataDirectory, path, vacuum }: CopyRequest) => {
-      const describe = (snapshot: Engine) => {
-        const openedMs = clock.wallMs();
-        const { digest: content, rows } = hashContent(snapshot, false);
-        return { ...stateOf(snapshot), content, rows, openedMs };
-      };
-      let description: ReturnType<typeof describe> | undefined;
-      const inspect = (snapshot: Engine): void => {
-        description = describe(snapshot);
-      };
-      await writeBackup({ dataDirectory, ...effects }, path, vacuum, inspect, true);
-      invariant(description !== undefined, 'a copy is inspected');
-      return description;
+      let opened: (DatabaseState & { readonly openedMs: number }) | undefined;
+      const source = { dataDirectory, ...effects };
+      const { digest, rows, sha256 } = await writeVerifiedCopy(source, path, vacuum, (snapshot) => {
+        opened = { ...stateOf(snapshot), openedMs: clock.wallMs() };
+      });
+      invariant(opened !== undefined, 'a copy is inspected');
+      return { ...opened, content: digest, rows, sha256 };
     },
 
     /** As {@link verifyBackupFile}. */
-    verify: ({ path, isPrivateCopy, author }: VerifyRequest) =>
-      verifyBackupFile(path, isPrivateCopy, author),
+    verify: ({ path, isPrivateCopy }: VerifyRequest) => verifyBackupFile(path, isPrivateCopy),
 
     startReplay: (base: ReplayBase): void => {
       started = new Replayer(base, effects);

@@ -49,7 +49,7 @@ export const verifyBackupFile = (file: string): Promise<FileContent> =>
 const verifyInPlace = (path: string): Promise<FileContent> =>
   withTemporaryFile(async (directory) => {
     await using job = confinedSqlite()({ directory, reads: path });
-    return await job.calls.verify({ path, isPrivateCopy: false, author: 'unknown' });
+    return await job.calls.verify({ path, isPrivateCopy: false });
   });
 
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;

@@ -1,6 +1,6 @@
 // Each backup works on a private copy of the database, so that several can run at once and a slow
 // client blocks nothing.
-import { copyDatabase } from '#db/snapshot/copy-database.ts';
+import { type CopyHooks, copyDatabase } from '#db/snapshot/copy-database.ts';
 import { type Engine, openEngine } from '#db/sqlite/connection.ts';
 import type { BackupSource } from './backup-path.ts';
 
@@ -12,9 +12,9 @@ export const openBackupCopy = async (
   source: BackupSource,
   path: string,
   spaceFactor: number,
-  inspect?: (snapshot: Engine) => void,
+  hooks?: CopyHooks,
 ): Promise<Engine> => {
-  await copyDatabase(source.dataDirectory, path, spaceFactor, source.files, inspect);
+  await copyDatabase(source.dataDirectory, path, spaceFactor, source.files, hooks);
   const engine = openEngine(path, { readonly: false });
   try {
     engine.execute(

@@ -25,7 +25,7 @@ const invalidBackupError = (reason: string, cause?: unknown): CodedError =>
   });
 
 /** `own`: this process has just made the backup, from the cluster's database. */
-export type BackupAuthor = 'own' | 'unknown';
+type BackupAuthor = 'own' | 'unknown';
 
 /** Reading a table can call what its definition names, so this comes before any other check. */
 const requireListedNames = (engine: Engine): void => {

@@ -75,25 +75,27 @@ export const spool = async (
   };
 };
 
+/** The hexadecimal SHA-256 of the first `bytes` of a file. */
+export const sha256Of = (file: Pick<UnlinkedFile, 'read'>, bytes: number): string => {
+  const hash = createHash('sha256');
+  for (const chunk of readChunks(file, bytes)) hash.update(chunk);
+  return hash.digest('hex');
+};
+
 /**
- * Hashes a backup, after compressing it if asked to. Takes ownership of `backup`.
+ * Compresses a backup if asked to. Takes ownership of `backup`.
  *
  * @param path an unused name for a temporary file
  */
 export const prepareForUpload = async (
-  backup: UnlinkedFile,
+  backup: UploadableBackup,
   compress: boolean,
   path: string,
   files: FileSystem,
 ): Promise<UploadableBackup> => {
-  const chunks = readChunks(backup, backup.bytes);
-  if (!compress) {
-    const hash = createHash('sha256');
-    for (const chunk of chunks) hash.update(chunk);
-    return { ...backup, sha256: hash.digest('hex') };
-  }
+  if (!compress) return backup;
   try {
-    return await spool(gzipChunks(chunks), path, files);
+    return await spool(gzipChunks(readChunks(backup, backup.bytes)), path, files);
   } finally {
     backup.close();
   }

@@ -1,10 +1,10 @@
 // Creates a backup as a SQLite file without the cluster's members and users. Unless it is vacuumed,
 // deleted rows may remain in free pages. Runs in a separate process.
 
+import type { CopyHooks } from '#db/snapshot/copy-database.ts';
 import { findPageDamageQuickly } from '#db/snapshot/find-damage.ts';
 import { type Engine, noBindings } from '#db/sqlite/connection.ts';
 import { damageAdvice } from '#db/sqlite/damage.ts';
-import { configurationKey } from '#db/storage/position.ts';
 import { CodedError } from '#errors.ts';
 import { openUnlinked, type UnlinkedFile } from '#io/large-file.ts';
 import { openBackupCopy } from './backup-copy.ts';
@@ -24,46 +24,41 @@ const dropInternalTables = (engine: Engine): void => {
   for (const [name] of names) engine.execute(`DROP TABLE "${String(name)}"`);
 };
 
-/** Clears the whole table, because its pages may hold stale copies of the row. */
-const eraseConfiguration = (engine: Engine): void =>
-  engine.execute(`PRAGMA secure_delete = ON;
-    CREATE TEMP TABLE kept AS SELECT * FROM main._stockade_values WHERE name <> '${configurationKey}';
-    DELETE FROM main._stockade_values;
-    INSERT INTO main._stockade_values SELECT * FROM temp.kept;
-    DROP TABLE temp.kept`);
+/** For a backup that finds this damage in its copy. */
+export const damagedDatabaseError = (damage: string): CodedError =>
+  new CodedError('storage_failed', `the database of this node is damaged: ${damage}`, {
+    hint: `Take the backup from another node; ${damageAdvice}`,
+  });
 
 /** Pages are copied verbatim, so corruption would otherwise surface only at restore. */
 const requireIntact = (engine: Engine): void => {
   const damage = findPageDamageQuickly(engine);
-  if (damage === undefined) return;
-  throw new CodedError('storage_failed', `the database of this node is damaged: ${damage}`, {
-    hint: `Take the backup from another node; ${damageAdvice}`,
-  });
+  if (damage !== undefined) throw damagedDatabaseError(damage);
 };
+
+interface BackupOptions extends CopyHooks {
+  readonly vacuum: boolean;
+  /** Removes from the copy what the backup must not contain. Runs before the vacuum. */
+  readonly edit: (copy: Engine) => void;
+}
 
 /**
  * Writes a backup of the committed state to the new file `path`. The caller removes it on failure.
  *
- * @param inspect runs before the copy, in the same read transaction; it may throw to cancel
- * @param forReplay keep the internal state that is needed to apply later log entries
  * @throws CodedError `disk_full`, `data_directory_foreign`, `storage_failed` for a corrupt
  *   database; SQLite and file system errors
  */
 export const writeBackup = async (
   source: BackupSource,
   path: string,
-  vacuum: boolean,
-  inspect?: (snapshot: Engine) => void,
-  forReplay = false,
+  { vacuum, edit, ...hooks }: BackupOptions,
 ): Promise<void> => {
   const copyPath = vacuum ? `${path}.copy` : path;
   try {
     const spaceFactor = vacuum ? vacuumSpaceFactor : plainSpaceFactor;
-    using engine = await openBackupCopy(source, copyPath, spaceFactor, inspect);
-    if (forReplay) eraseConfiguration(engine);
-    else dropInternalTables(engine);
+    using engine = await openBackupCopy(source, copyPath, spaceFactor, hooks);
+    edit(engine);
     if (vacuum) compactReplica(engine, path);
-    else requireIntact(engine);
   } finally {
     if (vacuum) removeBackupFile(copyPath, source.files);
   }
@@ -75,8 +70,12 @@ export const createBackup = async (
   vacuum: boolean,
 ): Promise<UnlinkedFile> => {
   const path = newBackupPath(source);
+  const edit = (copy: Engine): void => {
+    dropInternalTables(copy);
+    if (!vacuum) requireIntact(copy);
+  };
   try {
-    await writeBackup(source, path, vacuum);
+    await writeBackup(source, path, { vacuum, edit });
     return openUnlinked(path, source.files);
   } finally {
     removeBackupFile(path, source.files);

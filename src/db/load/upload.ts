@@ -141,10 +141,12 @@ export class Upload {
     const bytesMax = files.space(this.#directory).freeBytes / copiesOnDisk;
     if (script.replace) files.create(path).close();
     else {
-      await copyDatabase(dataDirectory, path, copiesOnDisk, files, (snapshot) => {
-        const store = new PositionStore(snapshot);
-        baseIndex = store.read().index;
-        foreignKeys = recordedSettings(store)?.foreignKeys === true;
+      await copyDatabase(dataDirectory, path, copiesOnDisk, files, {
+        beforeCopy: (snapshot) => {
+          const store = new PositionStore(snapshot);
+          baseIndex = store.read().index;
+          foreignKeys = recordedSettings(store)?.foreignKeys === true;
+        },
       });
       dropInternalTables(path, true);
     }

@@ -6,11 +6,16 @@ import { busyTimeoutMs } from '#db/storage/write-ahead-log.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { requireDiskSpace } from './snapshot-file.ts';
 
+/** Both run in the read transaction of the copy, and may throw to cancel it. */
+export interface CopyHooks {
+  readonly beforeCopy?: (snapshot: Engine) => void;
+  readonly afterCopy?: (snapshot: Engine) => void;
+}
+
 /**
  * Copies the committed state to a new file at `path`.
  *
  * @param spaceFactor the free space required, in multiples of the database's size
- * @param inspect runs before the copy, in the same read transaction
  * @throws CodedError `disk_full`, `data_directory_foreign`; SQLite and file system errors
  */
 export const copyDatabase = async (
@@ -18,7 +23,7 @@ export const copyDatabase = async (
   path: string,
   spaceFactor: number,
   files: FileSystem,
-  inspect: (snapshot: Engine) => void = () => undefined,
+  { beforeCopy, afterCopy }: CopyHooks = {},
 ): Promise<void> => {
   const { database } = currentDatabaseFiles(dataDirectory, files);
   using engine = openEngine(database, { readonly: true, busyTimeoutMs });
@@ -29,8 +34,9 @@ export const copyDatabase = async (
   const pages = Number(engine.value('SELECT page_count FROM temp.pragma_page_count'));
   const pageBytes = Number(engine.value('SELECT page_size FROM temp.pragma_page_size'));
   requireDiskSpace(dirname(path), spaceFactor * pages * pageBytes, files);
-  inspect(engine);
+  beforeCopy?.(engine);
   // Syncs as the copy proceeds. One large flush at the end would stall the Raft log's syncs.
   await engine.copyTo(path, () => syncFile(path, files));
+  afterCopy?.(engine);
   engine.execute('ROLLBACK');
 };

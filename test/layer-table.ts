@@ -97,7 +97,14 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'node-forge', only: ['tls/build-certificate.ts', 'certs-tool/'] },
   {
     module: 'node:timers/promises',
-    only: ['cluster/renewal/', 'http/', 'server/', 'certs-tool/', 'telemetry/log-sink.ts'],
+    only: [
+      'cluster/renewal/',
+      'http/',
+      'server/',
+      'certs-tool/',
+      'telemetry/log-sink.ts',
+      'backup/store/patient-store.ts',
+    ],
   },
   { module: 'age-encryption', only: ['backup/encryption.ts'] },
   { module: 'bcryptjs', only: ['auth/'] },

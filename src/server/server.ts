@@ -272,6 +272,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
         users.reload('SIGHUP'),
         tryRefresh(outsideFiles.storeFile, outsideFiles.authority, outsideFiles.discovery),
       ]);
+      node.backups?.archiver.reconnect();
     },
     stop: async (mode) => {
       const { stopNoticeMs, drainMs } = config.node;

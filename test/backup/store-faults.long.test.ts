@@ -26,12 +26,13 @@ test('without a drill, the leader notices', async (t) => {
   await untilHealthy();
   assert.equal(status().backups.drill, null);
 
-  await t.test('with one listing and one download a minute', async () => {
+  await t.test('with one listing, one manifest and one byte a minute', async () => {
     const before = server.seen.length;
     leader.pass(minuteMs);
-    await eventually('the store is inspected', async () => server.seen.length >= before + 2);
+    await eventually('the store is inspected', async () => server.seen.length >= before + 3);
     const requests = server.seen.slice(before, before + 2).map((one) => `${one.method} ${one.url}`);
     assert.match(requests.join('\n'), /^GET \S+list-type\S+\nGET \S+\.json\S*$/);
+    assert.equal(server.seen[before + 2]?.range, 'bytes=0-0');
   });
 
   await t.test('a deleted backup', async () => {
@@ -106,6 +107,45 @@ test('without a drill, the leader notices', async (t) => {
     server.fault = () => undefined;
     await untilHealthy();
     assert.deepEqual([server.objects.has(part), alarms.active], [false, []]);
+  });
+});
+
+test('an object that can never be read is reported, and backups go on', async (t) => {
+  const leader = await startLeader(t, { 'backup.auto.drillInterval': 'off' });
+  const { server, database, status, untilHealthy, untilRaised, insert } = leader;
+  const newest = (end: string) => [...server.objects.keys()].findLast((name) => name.endsWith(end));
+  const withheld = new Map<string, string>();
+  server.fault = ({ method, url }) => {
+    const code = withheld.get(/stockade-[^?]+/.exec(url)?.[0] ?? '');
+    return method === 'GET' && code !== undefined ? { status: 403, code } : undefined;
+  };
+  await untilHealthy();
+
+  for (const [end, code] of [
+    ['.json', 'InvalidObjectState'],
+    ['.sqlite.gz', 'InvalidObjectState'],
+    ['.json', 'AccessDenied'],
+  ] as const) {
+    await t.test(`${code} for the newest ${end}`, async () => {
+      await insert();
+      withheld.set(newest(end) ?? assert.fail(), code);
+      await untilRaised(new RegExp(`^backup_damaged: .*cannot be read.*${code}.*A new backup`));
+      await untilHealthy();
+      assert.deepEqual(
+        status().archive.ranges.map((range) => range.first_index),
+        [database.index],
+      );
+    });
+  }
+
+  await t.test('a segment that is listed in cold storage', async () => {
+    const name = await insert();
+    await insert();
+    withheld.set(name, 'InvalidObjectState');
+    server.cold.add(name);
+    await untilRaised(/^backup_damaged: stockade-log.*cold storage.*A new backup/);
+    await untilHealthy();
+    assert.equal(status().archive.ranges.length, 2, 'no range includes the segment');
   });
 });
 

@@ -172,6 +172,7 @@ test('BAK-09 a bug in SQLite gives a job only its input and output', needsCompil
         const source = await openRestoreSource(directory, from, {
           progress: () => undefined,
           outdated: assert.fail,
+          waiting: assert.fail,
         });
         source.release();
         assert.equal(source.info.content, content);
@@ -198,7 +199,7 @@ test('BAK-09 a bug in SQLite gives a job only its input and output', needsCompil
     ],
     [
       'a scheduled backup',
-      ['stockade-sqlite*', 'stockade-sqlite'],
+      ['stockade-sqlite*'],
       async (step) => {
         const settings = { compress: true, vacuum: false, readBack: true, intervalMs: 0 };
         const keep = { count: 1, periodMs: undefined };

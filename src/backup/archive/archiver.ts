@@ -243,6 +243,12 @@ export class Archiver extends EventEmitter<{ started: []; forked: []; moved: [] 
     );
   }
 
+  /** For SIGHUP. The next session has a new process, which reads all files of secrets again. */
+  reconnect(): void {
+    this.#endSession();
+    this.#task.runBy(0);
+  }
+
   /** Waits briefly until the store has the entries that are applied now. */
   async flush(): Promise<void> {
     const { feed, clock } = this.#options;

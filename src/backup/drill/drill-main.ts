@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { confinedSqlite } from '#backup/sqlite/sqlite-job.ts';
 import type { StoreSettings } from '#backup/store/backup-store.ts';
 import { openStore, readIdentities } from '#backup/store/open-store.ts';
+import { jobPatienceMs, PatientStore } from '#backup/store/patient-store.ts';
 import { hasDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { systemEffects } from '#io/effects.ts';
 import { removeAll } from '#io/file-system.ts';
@@ -41,7 +42,7 @@ const run = async (
   files.createDirectory(directory);
   cleanUp.defer(() => removeAll(directory, files));
   return await runDrill(task, {
-    store,
+    store: new PatientStore(store, { limitMs: jobPatienceMs, signal }),
     identities,
     path: join(directory, 'restored.sqlite'),
     effects: systemEffects,

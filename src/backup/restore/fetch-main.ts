@@ -9,7 +9,8 @@ import { confinedSqlite, type SqliteJob } from '#backup/sqlite/sqlite-job.ts';
 import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
 import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
 import { findUnarchived } from '#backup/store/damage.ts';
-import { readIdentities, withStore } from '#backup/store/open-store.ts';
+import { readIdentities, withPatientStore } from '#backup/store/open-store.ts';
+import { commandPatienceMs, type Patience } from '#backup/store/patient-store.ts';
 import { newBackupPath } from '#db/backup/backup-path.ts';
 import { CodedError, describeFailure } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
@@ -59,9 +60,15 @@ export interface FetchEvents {
   failed(reason: string): void;
   /** The store is known to lack the cluster's newest writes. */
   outdated(reason: string): void;
+  /** A request to the store has failed, and will be repeated. */
+  waiting(message: string): void;
 }
 
 const { files } = systemEffects;
+const patience: Patience = {
+  limitMs: commandPatienceMs,
+  onWait: (message) => parent.waiting(message),
+};
 let prepared: UnlinkedFile | undefined;
 
 /** `path` is an unused name in a private directory. */
@@ -91,7 +98,7 @@ const withCatalog = async <Value>(
       throw new CodedError(code, message, { hint });
     });
   };
-  return withStore(origin.store, work, signal);
+  return withPatientStore(origin.store, { ...patience, signal }, work);
 };
 
 const restore = (request: ReplayRequest, signal: AbortSignal): Promise<RestoredDatabase> =>
@@ -148,9 +155,11 @@ const prepareFile = async (
 const service = {
   /** For a node that creates a cluster with `backup.auto.rebuild`. */
   findPredecessor: ({ store }: { store: StoreSettings }) =>
-    withStore(store, (open) => findPredecessor(open, store.kind)),
+    withPatientStore(store, patience, (open) => findPredecessor(open, store.kind)),
   announce: ({ store, cluster }: { store: StoreSettings; cluster: string }) =>
-    withStore(store, (open) => announceCluster(open, cluster, systemEffects.clock.wallMs())),
+    withPatientStore(store, patience, (open) =>
+      announceCluster(open, cluster, systemEffects.clock.wallMs()),
+    ),
 
   /** For a node: prepares the file that `read` returns. */
   fetch: cancellable(prepareFile),

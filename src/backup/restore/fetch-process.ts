@@ -7,10 +7,7 @@ import type { LoadableFile } from '#protocol/backend.ts';
 import type { BackupOrigin, FetchEvents, FetchService, RestoreFileInfo } from './fetch-main.ts';
 
 /** The caller must release the job. A command sets `inGroup`, so that Ctrl-C stops it. */
-export const startFetchJob = (
-  events: Partial<FetchEvents> = {},
-  inGroup = false,
-): Job<FetchService> => {
+export const startFetchJob = (events: Partial<FetchEvents>, inGroup = false): Job<FetchService> => {
   const job = startJob<FetchService>(
     new URL('./fetch-main.ts', import.meta.url),
     'stockade-restore',
@@ -35,7 +32,7 @@ export interface RestoreSource {
 export const openRestoreSource = async (
   directory: string,
   origin: BackupOrigin,
-  events: Pick<FetchEvents, 'progress' | 'outdated'>,
+  events: Pick<FetchEvents, 'progress' | 'outdated' | 'waiting'>,
 ): Promise<RestoreSource> => {
   const job = startFetchJob(events);
   const { release } = job;

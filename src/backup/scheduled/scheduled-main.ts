@@ -4,7 +4,8 @@
 import { requireMounted } from '#backup/lineage/predecessor.ts';
 import { confinedSqlite } from '#backup/sqlite/sqlite-job.ts';
 import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
-import { withStore } from '#backup/store/open-store.ts';
+import { withPatientStore } from '#backup/store/open-store.ts';
+import { jobPatienceMs } from '#backup/store/patient-store.ts';
 import { systemEffects } from '#io/effects.ts';
 import { lowerPriority } from '#io/proc.ts';
 import { cancellable, serveJob } from '#ipc/job.ts';
@@ -38,7 +39,7 @@ const run = ({ task, store: settings }: BackupRequest, signal: AbortSignal): Pro
     if (task.record !== undefined && kind === 'directory') await requireMounted(store);
     return takeBackup({ ...task, recipients }, store, effects, onProgress);
   };
-  return withStore(settings, take, signal);
+  return withPatientStore(settings, { limitMs: jobPatienceMs, signal }, take);
 };
 
 const service = {

@@ -11,18 +11,29 @@ export interface UploadSource {
 export interface StoredObject {
   readonly name: string;
   readonly bytes: number;
+  /** Set if its storage class is one from which S3 serves no downloads, such as Glacier. */
+  readonly isCold?: true;
 }
+
+/** Offsets in an object, by default those of all of it. `end` is exclusive. */
+export interface ByteRange {
+  readonly start?: number;
+  readonly end?: number;
+}
+
+/** Makes one request, and may repeat it. */
+export type Attempt = <Value>(request: () => Promise<Value>) => Promise<Value>;
 
 /** Methods fail with CodedError `store_failed`, or `disk_full` for a full directory store. */
 export interface BackupStore {
   /** The location, for messages and logs. Contains no credentials. */
   readonly description: string;
   /** Lists all objects, including unrelated ones, in no particular order. */
-  list(): Promise<readonly StoredObject[]>;
+  list(attemptPage?: Attempt): Promise<readonly StoredObject[]>;
   /** Creates or replaces an object. `onProgress` receives the total bytes uploaded so far. */
   put(name: string, source: UploadSource, onProgress?: (bytes: number) => void): Promise<void>;
   /** Streams an object. A truncated transfer is an error. */
-  get(name: string): AsyncIterable<Buffer>;
+  get(name: string, range?: ByteRange): AsyncIterable<Buffer>;
   /** Deletes an object. Succeeds if it does not exist. */
   remove(name: string): Promise<void>;
   close(): void;

@@ -26,6 +26,8 @@ export interface Catalog {
   readonly segments: readonly Segment[];
   readonly runs: readonly Run[];
   readonly markers: readonly Marker[];
+  /** The names of the objects, including manifests, that are listed as in cold storage. */
+  readonly coldNames: ReadonlySet<string>;
   /** All in the store, even if the rest is limited to some of them. */
   readonly clusters: readonly StoredCluster[];
 }
@@ -49,7 +51,9 @@ export interface Run extends TimelineId {
  * @throws CodedError `store_failed`
  */
 export const readCatalog = async (store: BackupStore, cluster?: string): Promise<Catalog> => {
-  const names = new Set((await store.list()).map(({ name }) => name));
+  const objects = await store.list();
+  const names = new Set(objects.map(({ name }) => name));
+  const coldNames = new Set(objects.filter(({ isCold }) => isCold).map(({ name }) => name));
   const parse = <Item extends Backup | Segment>(from: (name: string) => Item | undefined): Item[] =>
     [...names].flatMap((name) => from(name) ?? []).sort(inLogOrder);
   const described = parse((name) =>
@@ -67,7 +71,7 @@ export const readCatalog = async (store: BackupStore, cluster?: string): Promise
     unfinished.map((backup) => backup.cluster),
   );
   const markers = [...names].flatMap((name) => markerFrom(name) ?? []);
-  const all = { backups, unfinished, lost, segments, runs, markers, clusters };
+  const all = { backups, unfinished, lost, segments, runs, markers, coldNames, clusters };
   return cluster === undefined ? all : ofClusters(all, [shortClusterId(cluster)]);
 };
 
@@ -88,6 +92,7 @@ export const ofClusters = (catalog: Catalog, ids: readonly string[]): Catalog =>
     segments: select(catalog.segments),
     runs: select(catalog.runs),
     markers: select(catalog.markers),
+    coldNames: catalog.coldNames,
     clusters: catalog.clusters,
   };
 };

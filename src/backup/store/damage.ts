@@ -1,11 +1,15 @@
 // Finds objects that are missing from a store or corrupt. This needs no private key.
+//
+// An object that the store withholds for good, as in cold storage or under a lost key, counts as
+// corrupt: a restore cannot use it either, and the same new backup repairs that.
 import { checkSegment } from '#backup/archive/segments.ts';
-import { verifyChunks } from '#backup/fetch-backup.ts';
+import { requireChecksum } from '#backup/fetch-backup.ts';
+import { requireWritable } from '#backup/sharing/try-store.ts';
 import type { StoreFindings } from '#cluster/peers/peer-calls.ts';
-import { CodedError } from '#errors.ts';
 import type { BackupStore } from './backup-store.ts';
 import { type Catalog, readCatalog } from './catalog.ts';
-import { type Backup, readManifest, type Segment } from './object-names.ts';
+import { type Backup, manifestNameOf, readManifest, type Segment } from './object-names.ts';
+import { failureOf, isUnusableObject } from './store-error.ts';
 
 /** Something that the store should have and does not. */
 export type Damage = Readonly<StoreFindings['damage'][number]>;
@@ -73,36 +77,83 @@ export const findLosses = (catalog: Catalog): readonly Damage[] => [
   ...catalog.lost.map(missingBackup),
 ];
 
-/** `error` is from reading `object`. @throws it, unless it says that the object is corrupt */
-export const corruptionFrom = (object: Backup | Segment, error: unknown): Damage => {
-  if (!(error instanceof CodedError) || error.code !== 'backup_invalid') throw error;
-  const { name, timeline } = object;
-  const message = error.message.includes(name) ? error.message : `${error.message}: ${name}`;
-  const index = 'index' in object ? object.index : object.lastIndex;
-  return { kind: 'corrupt', name, message, timeline, index };
-};
-
 /**
  * Downloads an object and compares its checksum. One that was deleted meanwhile is not corrupt.
  *
  * @throws CodedError `store_failed`, `format_too_new`
  */
-export const findCorruption = async (
+export const findCorruption = (
   store: BackupStore,
   object: Backup | Segment,
-): Promise<Damage | undefined> => {
+): Promise<Damage | undefined> =>
+  findDamageBy(store, object, async () => {
+    if (!('index' in object)) return checkSegment(store, object);
+    const manifest = await readManifest(store, object.name);
+    return requireChecksum(store.get(object.name), manifest);
+  });
+
+/** As {@link findCorruption}, but downloads only the first byte, and the manifest of a backup. */
+export const findUnreadable = (
+  store: BackupStore,
+  object: Backup | Segment,
+): Promise<Damage | undefined> =>
+  findDamageBy(store, object, async () => {
+    if ('index' in object) await readManifest(store, object.name);
+    await Array.fromAsync(store.get(object.name, { end: 1 }));
+  });
+
+/**
+ * The objects that a lifecycle rule has moved to cold storage. Some stores serve that storage class
+ * like any other, so one object is tried for all.
+ *
+ * @throws CodedError `store_failed`
+ */
+export const findCold = async (
+  store: BackupStore,
+  { backups, segments, coldNames }: Catalog,
+): Promise<readonly Damage[]> => {
+  const [sample] = coldNames;
+  if (sample === undefined) return [];
   try {
-    if ('index' in object) await checkBackup(store, object);
-    else await checkSegment(store, object);
-    return undefined;
+    await Array.fromAsync(store.get(sample, { end: 1 }));
+    return [];
   } catch (error) {
-    const { backups, segments } = await readCatalog(store, object.cluster);
-    const isListed = [...backups, ...segments].some(({ name }) => name === object.name);
-    return isListed ? corruptionFrom(object, error) : undefined;
+    if (failureOf(error) !== 'refused') throw error;
   }
+  return [...backups, ...segments]
+    .filter(({ name }) => coldNames.has(name) || coldNames.has(manifestNameOf(name)))
+    .map((one) => corruptObject(one, `${one.name} cannot be read, because it is in cold storage`));
 };
 
-const checkBackup = async (store: BackupStore, { name }: Backup): Promise<void> => {
-  const manifest = await readManifest(store, name);
-  for await (const _chunk of verifyChunks(store.get(name), manifest));
+const findDamageBy = async (
+  store: BackupStore,
+  object: Backup | Segment,
+  read: () => Promise<void>,
+): Promise<Damage | undefined> => {
+  const { name, cluster } = object;
+  let fault = await faultOf(read);
+  if (failureOf(fault) === 'refused') {
+    // Wrong credentials look the same. The object is to blame only if the store serves a new
+    // object, and then still refuses this one.
+    await requireWritable(store);
+    fault = await faultOf(read);
+  }
+  if (fault === undefined) return undefined;
+  const { backups, segments } = await readCatalog(store, cluster);
+  if (![...backups, ...segments].some((listed) => listed.name === name)) return undefined;
+  if (!isUnusableObject(fault)) throw fault;
+  const { message } = fault;
+  if (failureOf(fault) === 'refused')
+    return corruptObject(object, `${name} cannot be read: ${message}`);
+  return corruptObject(object, message.includes(name) ? message : `${message}: ${name}`);
+};
+
+/** What `read` throws, or undefined. */
+const faultOf = (read: () => Promise<void>): Promise<unknown> =>
+  read().catch((error: unknown) => error);
+
+const corruptObject = (object: Backup | Segment, message: string): Damage => {
+  const { name, timeline } = object;
+  const index = 'index' in object ? object.index : object.lastIndex;
+  return { kind: 'corrupt', name, message, timeline, index };
 };

@@ -6,6 +6,7 @@ import { type FileSystem, followLink, isDiskFull, systemErrorCode } from '#io/fi
 import { readChunks } from '#io/large-file.ts';
 import { writeAccessHint } from '#io/write-access.ts';
 import type { BackupStore, UploadSource } from './backup-store.ts';
+import { StoreError } from './store-error.ts';
 
 const chunkBytes = 1024 * 1024;
 const partSuffix = '.part';
@@ -13,13 +14,16 @@ const partSuffix = '.part';
 const directoryHint = 'Create the directory, owned by the user that the server runs as.';
 const objectHint = 'Check that the file was not deleted, and that this user may read it.';
 
+/** The file is another user's, or its blocks are unreadable. */
+const refusals = /^(?:EACCES|EPERM|EIO)$/;
+
 const storeError = (path: string, cause: unknown, hint = directoryHint): CodedError => {
-  const full = isDiskFull(cause);
-  const reason = messageOf(cause);
-  return new CodedError(full ? 'disk_full' : 'store_failed', `${path} cannot be used: ${reason}`, {
-    hint: full ? 'Free some disk space.' : hint,
-    cause,
-  });
+  const message = `${path} cannot be used: ${messageOf(cause)}`;
+  if (isDiskFull(cause)) {
+    return new CodedError('disk_full', message, { hint: 'Free some disk space.', cause });
+  }
+  const failure = refusals.test(systemErrorCode(cause) ?? '') ? 'refused' : 'other';
+  return new StoreError(failure, message, { hint, cause });
 };
 
 const copyInto = (
@@ -76,10 +80,11 @@ export const openDirectoryStore = (directory: string, files: FileSystem): Backup
         }
         files.syncDirectory(directory);
       }),
-    get: async function* (name) {
+    get: async function* (name, { start = 0, end = Number.POSITIVE_INFINITY } = {}) {
       try {
         using file = files.open(join(directory, name), 'read');
-        yield* readChunks(file, file.status().bytes);
+        const read = (into: Uint8Array, position: number) => file.read(into, start + position);
+        yield* readChunks({ read }, Math.min(end, file.status().bytes) - start);
       } catch (error) {
         throw storeError(join(directory, name), error, objectHint);
       }

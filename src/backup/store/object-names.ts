@@ -6,6 +6,7 @@ import { parseJsonFile } from '#json/schema.ts';
 import { count, hexDigits } from '#json/shapes.ts';
 import { refuseNewerFormat } from '#version.ts';
 import { type BackupStore, readObject } from './backup-store.ts';
+import { isUnusableObject } from './store-error.ts';
 
 /** The history that an object belongs to. */
 export interface TimelineId {
@@ -147,9 +148,9 @@ export const readManifest = async (store: BackupStore, name: string): Promise<Ma
   return manifest;
 };
 
-/** As {@link readManifest}, but undefined for a damaged one, which must not stop new backups. */
+/** As {@link readManifest}, but undefined for an unusable one, which must not stop new backups. */
 export const tryReadManifest = (store: BackupStore, name: string): Promise<Manifest | undefined> =>
   readManifest(store, name).catch((error: unknown) => {
-    if (error instanceof CodedError && error.code === 'backup_invalid') return undefined;
+    if (isUnusableObject(error)) return undefined;
     throw error;
   });

@@ -11,6 +11,7 @@ import { parseJsonFile } from '#json/schema.ts';
 import { closedObject, taggedUnion } from '#json/shapes.ts';
 import type { BackupStore, S3Settings, StoreSettings } from './backup-store.ts';
 import { openDirectoryStore } from './directory-store.ts';
+import { type Patience, PatientStore } from './patient-store.ts';
 
 const storeFileBytesMax = 64 * 1024;
 /** Large enough for a system CA bundle. */
@@ -85,6 +86,14 @@ export const withStore = async <Value>(
   const store = await openStore(settings, systemFiles, signal);
   return work(store).finally(() => store.close());
 };
+
+/** As {@link withStore}, with requests that wait out throttling and short outages. */
+export const withPatientStore = <Value>(
+  settings: StoreSettings,
+  patience: Patience,
+  work: (store: BackupStore) => Promise<Value>,
+): Promise<Value> =>
+  withStore(settings, (store) => work(new PatientStore(store, patience)), patience.signal);
 
 /**
  * The variables that a child process needs to reach a store: `AWS_*`, `HOME` for profiles, `PATH`

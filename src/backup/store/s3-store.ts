@@ -1,18 +1,24 @@
 // A backup store in an S3-compatible bucket. The AWS SDK signs and retries requests and finds
 // credentials. It takes about 25 MiB, so only `openStore` imports this module, on demand.
+import { hash } from 'node:crypto';
 import type { ProxyEnv } from 'node:http';
 import { Agent } from 'node:https';
 import { Readable } from 'node:stream';
+import { isDeepStrictEqual } from 'node:util';
 import { type CompletedPart, S3, S3ServiceException } from '@aws-sdk/client-s3';
+import { defaultProvider } from '@aws-sdk/credential-provider-node';
 import { CodedError } from '#errors.ts';
 import { jobChainBytes, withBoundedContext } from '#tls/secure-context.ts';
 import {
+  type Attempt,
   type BackupStore,
+  type ByteRange,
   describeStore,
   type S3Settings,
   type StoredObject,
   type UploadSource,
 } from './backup-store.ts';
+import { failureOf, StoreError, type StoreFailure } from './store-error.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -28,6 +34,7 @@ const idleTimeoutMs = 30_000;
 /** Enough for the largest part at 1 Mbit/s. */
 const requestTimeoutMs = 10 * 60_000;
 const attemptsMax = 4;
+const coldClasses: ReadonlySet<string | undefined> = new Set(['GLACIER', 'DEEP_ARCHIVE']);
 
 /** The smallest part size that keeps a file within S3's limit on the number of parts. */
 export const choosePartBytes = (bytes: number): number =>
@@ -51,7 +58,7 @@ export class S3Store implements BackupStore {
     this.#s3 = createClient(settings, environment);
   }
 
-  async list(): Promise<readonly StoredObject[]> {
+  async list(attemptPage: Attempt = (request) => request()): Promise<readonly StoredObject[]> {
     const { bucket, prefix } = this.#settings;
     const objects: StoredObject[] = [];
     const usedTokens = new Set<string | undefined>();
@@ -59,10 +66,13 @@ export class S3Store implements BackupStore {
     while (!usedTokens.has(token)) {
       usedTokens.add(token);
       const input = { Bucket: bucket, Prefix: prefix, ContinuationToken: token };
-      const page = await this.#call((options) => this.#s3.listObjectsV2(input, options));
-      for (const { Key: key, Size: bytes } of page.Contents ?? []) {
-        if (key?.startsWith(prefix) && bytes !== undefined)
-          objects.push({ name: key.slice(prefix.length), bytes });
+      const page = await attemptPage(() =>
+        this.#call((options) => this.#s3.listObjectsV2(input, options)),
+      );
+      for (const { Key: key, Size: bytes, StorageClass: storageClass } of page.Contents ?? []) {
+        if (!key?.startsWith(prefix) || bytes === undefined) continue;
+        const isCold = coldClasses.has(storageClass);
+        objects.push({ name: key.slice(prefix.length), bytes, ...(isCold && { isCold }) });
       }
       // The SDK parses any other page, such as that of a web server, as a listing without fields.
       const isListing = (page.IsTruncated ?? page.Name ?? page.Contents) !== undefined;
@@ -83,22 +93,25 @@ export class S3Store implements BackupStore {
       await this.#putMultipart(name, source, onProgress);
       return;
     }
-    const input = { ...this.#locate(name), Body: readPart(source, 0, source.bytes) };
+    const input = { ...this.#locate(name), ...readPart(source, 0, source.bytes) };
     await this.#call((options) => this.#s3.putObject(input, options));
     onProgress?.(source.bytes);
   }
 
-  async *get(name: string): AsyncGenerator<Buffer> {
+  async *get(name: string, { start = 0, end }: ByteRange = {}): AsyncGenerator<Buffer> {
+    const isWhole = start === 0 && end === undefined;
+    const range = isWhole ? undefined : `bytes=${start}-${end === undefined ? '' : end - 1}`;
     // A large download may take hours, so only the idle timeout applies to the body.
-    const { Body: body } = await this.#call(() =>
-      this.#s3.getObject(this.#locate(name), { abortSignal: this.#signal }),
+    const { Body: body, ContentRange: servedRange } = await this.#call(() =>
+      this.#s3.getObject({ ...this.#locate(name), Range: range }, { abortSignal: this.#signal }),
     );
     try {
       if (!(body instanceof Readable)) throw new Error('the response has no body');
-      yield* body;
+      // HTTP allows a server to ignore the range.
+      yield* servedRange === undefined ? sliceChunks(body, start, end) : body;
     } catch (cause) {
       const message = `the download from ${this.description} was interrupted: ${String(cause)}`;
-      throw new CodedError('store_failed', message, { hint: 'Try again.', cause });
+      throw new StoreError('disconnected', message, { hint: 'Try again.', cause });
     }
   }
 
@@ -125,7 +138,7 @@ export class S3Store implements BackupStore {
         const part = {
           ...upload,
           PartNumber: parts.length + 1,
-          Body: readPart(source, offset, partBytes),
+          ...readPart(source, offset, partBytes),
         };
         const response = await this.#call((options) => this.#s3.uploadPart(part, options));
         parts.push({ PartNumber: part.PartNumber, ETag: response.ETag });
@@ -148,10 +161,31 @@ export class S3Store implements BackupStore {
   /** Runs an SDK call with a deadline that covers its retries, and translates its error. */
   async #call<T>(request: (options: { abortSignal: AbortSignal }) => Promise<T>): Promise<T> {
     const deadline = AbortSignal.timeout(attemptsMax * requestTimeoutMs);
+    const send = () =>
+      request({ abortSignal: AbortSignal.any([this.#signal, deadline]) }).catch(
+        (error: unknown) => {
+          throw storeError(this.description, error);
+        },
+      );
     try {
-      return await request({ abortSignal: AbortSignal.any([this.#signal, deadline]) });
+      return await send();
     } catch (error) {
-      throw storeError(this.description, error);
+      if (failureOf(error) === 'refused' && (await this.#renewCredentials())) return send();
+      throw error;
+    }
+  }
+
+  /**
+   * Asks the credential chain again, and returns whether it has other credentials now. The SDK
+   * keeps those from a file forever, because the file does not say when they expire.
+   */
+  async #renewCredentials(): Promise<boolean> {
+    const { credentials } = this.#s3.config;
+    try {
+      return !isDeepStrictEqual(await credentials(), await credentials({ forceRefresh: true }));
+    } catch {
+      // The caller reports the refusal, and the next one asks again.
+      return false;
     }
   }
 }
@@ -178,7 +212,8 @@ const createClient = (settings: S3Settings, environment: Environment): S3 => {
     endpoint,
     region,
     forcePathStyle: pathStyle,
-    ...(credentials === undefined ? {} : { credentials: { ...credentials } }),
+    credentials:
+      credentials === undefined ? defaultProvider({ ignoreCache: true }) : { ...credentials },
     maxAttempts: attemptsMax,
     // The SDK rejects an explicit endpoint if the environment enables either of these.
     useFipsEndpoint: false,
@@ -223,9 +258,26 @@ async function* limitSize(body: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   }
 }
 
-const readPart = (source: UploadSource, offset: number, bytes: number): Buffer => {
+async function* sliceChunks(
+  chunks: AsyncIterable<Buffer>,
+  start: number,
+  end = Number.POSITIVE_INFINITY,
+): AsyncGenerator<Buffer> {
+  let position = 0;
+  for await (const chunk of chunks) {
+    const wanted = chunk.subarray(Math.max(0, start - position), end - position);
+    if (wanted.length > 0) yield wanted;
+    position += chunk.length;
+    if (position > end) return;
+  }
+}
+
+/** Object Lock demands a checksum with each upload, and MD5 is the one that all stores know. */
+const readPart = (source: UploadSource, offset: number, bytes: number) => {
   const part = Buffer.alloc(Math.min(bytes, source.bytes - offset));
-  if (source.read(part, offset) === part.length) return part;
+  if (source.read(part, offset) === part.length) {
+    return { Body: part, ContentMD5: hash('md5', part, 'base64') };
+  }
   throw new CodedError('storage_failed', 'the local backup file is truncated', {
     hint: 'Check the disk.',
   });
@@ -240,21 +292,41 @@ const hints: readonly (readonly [errorCode: RegExp, hint: string])[] = [
   [/SignatureDoesNotMatch/, 'Check "secretAccessKey" and "region" in the store file.'],
   [/InvalidAccessKeyId/, 'Check "accessKeyId" in the store file.'],
   [/AccessDenied/, 'Allow the credentials to list, read, write and delete under the prefix.'],
+  [/ExpiredToken/, 'Renew the credentials. A node reads their file again by itself.'],
+  [
+    /InvalidObjectState/,
+    'Bring the object back from cold storage, and let no lifecycle rule move objects there.',
+  ],
+  [/SlowDown/, 'The store limits the rate of requests. Try again later.'],
   [/NoSuchBucket/, 'Create the bucket first.'],
   [/Redirect|AuthorizationHeader/, 'Set the endpoint and region to those of the bucket.'],
   [/ERR_PROXY/, 'Check HTTPS_PROXY, or add the host of the store to NO_PROXY.'],
   [/CERT|SELF_SIGNED|UNABLE_TO_/, 'Set "ca" in the store file to the CA of the endpoint.'],
 ];
 
+const busyCodes = /SlowDown|Throttl|TooManyRequests|RequestLimitExceeded|RequestTimeout/;
+const connectionCodes =
+  /^(?:ECONN\w+|EPIPE|ETIMEDOUT|E(?:HOST|NET)(?:UNREACH|DOWN)|EAI_AGAIN|ENOTFOUND|TimeoutError)$/;
+
+/** `status` is that of the HTTP response, or 0 without one. */
+const failureFrom = (code: string, status: number): StoreFailure => {
+  if (connectionCodes.test(code)) return 'disconnected';
+  if (busyCodes.test(code) || [408, 429, 500, 502, 503, 504].includes(status)) return 'busy';
+  return status >= 400 && status < 500 && status !== 404 ? 'refused' : 'other';
+};
+
 /** The SDK's error is not attached as the cause: it can quote the request and its session token. */
 const storeError = (store: string, cause: unknown): CodedError => {
-  const error: NodeJS.ErrnoException = cause instanceof Error ? cause : new Error(String(cause));
+  // The page of a proxy is no S3ServiceException, but its error has the metadata too.
+  const error: NodeJS.ErrnoException & Partial<Pick<S3ServiceException, '$metadata'>> =
+    cause instanceof Error ? cause : new Error(String(cause));
   const code = error.code ?? error.name;
   const status =
     cause instanceof S3ServiceException ? `HTTP ${cause.$metadata.httpStatusCode}, ` : '';
   const detail = error.message.replace(/\n.*/s, '').slice(0, 300);
   const hint = hints.find(([pattern]) => pattern.test(code))?.[1];
-  return new CodedError('store_failed', `request to ${store} failed: ${status}${code}: ${detail}`, {
+  const failure = failureFrom(code, error.$metadata?.httpStatusCode ?? 0);
+  return new StoreError(failure, `request to ${store} failed: ${status}${code}: ${detail}`, {
     hint: hint ?? 'Check that the store is running and that "endpoint" is correct.',
   });
 };

@@ -1,4 +1,4 @@
-// Compares a store with what the leader expects there. It costs one listing and one manifest.
+// Compares a store with what the leader expects there. It costs one listing and a few small reads.
 
 import { forkedTimelines } from '#backup/forks/histories.ts';
 import { type Survey, surveyOf } from '#backup/forks/survey.ts';
@@ -12,9 +12,15 @@ import {
   readCatalog,
   withoutObjects,
 } from '#backup/store/catalog.ts';
-import { corruptionFrom, type Damage, findHoles, missingBackup } from '#backup/store/damage.ts';
+import {
+  type Damage,
+  findCold,
+  findHoles,
+  findUnreadable,
+  missingBackup,
+} from '#backup/store/damage.ts';
 import { markerNameOf } from '#backup/store/markers.ts';
-import { type Backup, backupFrom, readManifest, type Segment } from '#backup/store/object-names.ts';
+import { type Backup, backupFrom, type Segment } from '#backup/store/object-names.ts';
 
 /** Bounds the status. The newest are kept. */
 const damageMax = 200;
@@ -108,22 +114,27 @@ const removeUnarchivedMarkers = async (store: BackupStore, { markers }: Catalog)
   }
 };
 
-/** Reading the newest manifest also shows that the store allows downloads. */
+/**
+ * Tries the two backups on which the ends of the ranges depend, which also shows that the store
+ * allows downloads. The drills read the rest.
+ */
 const findCorrupt = async (
   store: BackupStore,
-  { backups, segments }: Catalog,
+  catalog: Catalog,
   { damage }: Expectation,
 ): Promise<readonly Damage[]> => {
+  const { backups, segments } = catalog;
   const names = new Set([...backups, ...segments].map(({ name }) => name));
   const known = damage.filter(({ kind, name }) => kind === 'corrupt' && names.has(name));
-  const newest = backups.findLast((backup) => !known.some(({ name }) => name === backup.name));
-  if (newest === undefined) return known;
-  try {
-    await readManifest(store, newest.name);
-    return known;
-  } catch (error) {
-    return [...known, corruptionFrom(newest, error)];
+  const found = new Map(
+    [...(await findCold(store, catalog)), ...known].map((one) => [one.name, one]),
+  );
+  const others = backups.filter(({ name }) => !found.has(name));
+  for (const backup of new Set([...others.slice(-1), ...others.slice(0, 1)])) {
+    const unreadable = await findUnreadable(store, backup);
+    if (unreadable !== undefined) found.set(backup.name, unreadable);
   }
+  return [...found.values()];
 };
 
 const findMissingBackups = (listed: Catalog, { backups, damage }: Expectation): Damage[] => {

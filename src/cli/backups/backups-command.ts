@@ -12,7 +12,6 @@ import { rangesOf, readCatalog } from '#backup/store/catalog.ts';
 import { findLosses } from '#backup/store/damage.ts';
 import { describeFork, headsOf } from '#backup/store/lineage.ts';
 import { shortClusterId } from '#backup/store/object-names.ts';
-import { withStore } from '#backup/store/open-store.ts';
 import { jsonOption } from '#cli/options.ts';
 import { targetCommand } from '#cli/target.ts';
 import { report } from '#command-line/process-io.ts';
@@ -27,6 +26,7 @@ import {
   storeOption,
   timelineOption,
   useExtensionsOf,
+  useStore,
 } from './store-options.ts';
 
 export const backupsCommand = targetCommand('backups')
@@ -56,16 +56,16 @@ export const backupsCommand = targetCommand('backups')
       const cluster = target.cluster && shortClusterId(target.cluster);
       if (name !== undefined) command.error('only a cluster or a timeline can be discarded');
       if (timeline !== undefined) {
-        return withStore(store, (open) => discardTimeline(open, timeline, cluster, force === true));
+        return useStore(store, (open) => discardTimeline(open, timeline, cluster, force === true));
       }
       const id = cluster ?? command.error('--cluster or --timeline is missing');
-      return withStore(store, (open) => discardCluster(open, id, force === true));
+      return useStore(store, (open) => discardCluster(open, id, force === true));
     }
     return (action === 'verify' ? verify : list)({ store, target }, json);
   });
 
 const list = async ({ store, target }: StoreOrigin, json: boolean): Promise<void> => {
-  const all = await withStore(store, (open) => readCatalog(open, target.cluster));
+  const all = await useStore(store, (open) => readCatalog(open, target.cluster));
   const runs = all.runs.filter(({ timeline }) => timeline === (target.timeline ?? timeline));
   const catalog = { ...all, runs };
   for (const { message } of findLosses(catalog)) report(message);

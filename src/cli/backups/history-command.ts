@@ -6,7 +6,7 @@ import { selectRuns } from '#backup/restore/target.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
 import { findLosses } from '#backup/store/damage.ts';
 import type { TimelineId } from '#backup/store/object-names.ts';
-import { readIdentities, withStore } from '#backup/store/open-store.ts';
+import { readIdentities } from '#backup/store/open-store.ts';
 import { jsonOption } from '#cli/options.ts';
 import { targetCommand } from '#cli/target.ts';
 import { isOutputClosed, report } from '#command-line/process-io.ts';
@@ -22,6 +22,7 @@ import {
   parseMoment,
   storeOption,
   timelineOption,
+  useStore,
 } from './store-options.ts';
 
 /** Longer values are cut, except in JSON. */
@@ -53,7 +54,7 @@ export const historyCommand = targetCommand('history')
         ? { ...write, statements }
         : [];
     };
-    return withStore(settings, async (store) => {
+    return useStore(settings, async (store) => {
       const catalog = await readCatalog(store, options.cluster);
       const runs = selectRuns(catalog, options);
       for (const { message } of findLosses({ ...catalog, runs })) report(message);

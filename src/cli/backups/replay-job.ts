@@ -41,6 +41,10 @@ export const withReplay = <Result>(
 ): Promise<void> =>
   withTemporaryFile(async (path) => {
     const bar = createProgressBar();
+    const printLine = (line: string): void => {
+      bar.clear();
+      process.stderr.write(`${line}\n`);
+    };
     const job = startFetchJob(
       {
         progress: bar.show,
@@ -51,10 +55,8 @@ export const withReplay = <Result>(
         outdated: (reason) => {
           process.stderr.write(`warning: ${reason}\n`);
         },
-        failed: (reason) => {
-          bar.clear();
-          process.stderr.write(`${reason}\n`);
-        },
+        failed: printLine,
+        waiting: printLine,
       },
       true,
     );

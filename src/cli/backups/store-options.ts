@@ -2,12 +2,14 @@
 
 import { resolve } from 'node:path';
 import { InvalidArgumentError, Option } from '@commander-js/extra-typings';
-import type { StoreSettings } from '#backup/store/backup-store.ts';
-import { readStoreSettings } from '#backup/store/open-store.ts';
+import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
+import { readStoreSettings, withPatientStore } from '#backup/store/open-store.ts';
+import { commandPatienceMs } from '#backup/store/patient-store.ts';
 import { configFileOf } from '#cli/cluster/node-directory.ts';
 import { readTargetConfig } from '#cli/node-config.ts';
 import { findTarget, type TargetOptions } from '#cli/target.ts';
 import { integerIn } from '#command-line/parsers.ts';
+import { report } from '#command-line/process-io.ts';
 import { applyConfinement } from '#confinement/protections.ts';
 import { CodedError } from '#errors.ts';
 import { systemClock } from '#io/clock.ts';
@@ -70,6 +72,13 @@ export const findStore = (options: StoreOptions): StoreSettings => {
       : readStoreSettings(resolve(store), systemFiles);
   return { ...settings, ...(identity !== undefined && { identityFile: resolve(identity) }) };
 };
+
+/** Runs `work` with a store, and says on standard error when it has to wait for the store. */
+export const useStore = <Value>(
+  settings: StoreSettings,
+  work: (store: BackupStore) => Promise<Value>,
+): Promise<Value> =>
+  withPatientStore(settings, { limitMs: commandPatienceMs, onWait: report }, work);
 
 const readConfig = (options: StoreOptions) => {
   const target = findTarget(options);

@@ -46,7 +46,7 @@ export const planRebuild = async (options: NodeOptions): Promise<RebuildPlan> =>
   const { effects, log } = options;
   const store = storeOf(options);
   using cleanUp = new DisposableStack();
-  const job = startFetchJob();
+  const job = startFetchJob({ waiting: (message) => log.warn(message) });
   cleanUp.defer(job.release);
   const predecessor = await job.calls.findPredecessor({ store });
   // The ID in the certificates may also be that of the predecessor, or of a copy.

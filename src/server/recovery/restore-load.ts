@@ -35,6 +35,7 @@ export const fetchBackup = async (
   using progress = logProgress(log);
   const source = await openRestoreSource(directory, origin, {
     progress: progress.update,
+    waiting: (message) => log.warn(message),
     outdated: (reason) => log.warn(reason),
   });
   log.info({ name: source.info.name }, 'fetched and verified the backup to restore');

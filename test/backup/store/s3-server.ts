@@ -10,6 +10,8 @@ import { testCertificate } from '#test/http/test-api-server.ts';
 interface RecordedRequest {
   readonly method: string;
   readonly url: string;
+  readonly range: string | undefined;
+  readonly accessKeyId: string | undefined;
 }
 
 /** An error response, a dropped connection or a truncated download. */
@@ -74,6 +76,31 @@ const readBody = async (request: IncomingMessage): Promise<Buffer | undefined> =
   return Buffer.concat(chunks);
 };
 
+/** As a bucket with Object Lock does, on a store that lacks the newer checksums. */
+const requireContentMd5 = ({ headers }: IncomingMessage, body: Buffer): void => {
+  if (Object.keys(headers).some((name) => name.includes('checksum')))
+    throw new S3Error(501, 'NotImplemented');
+  if (headers['content-md5'] !== createHash('md5').update(body).digest('base64')) {
+    throw new S3Error(400, 'InvalidRequest', 'Content-MD5 is required with Object Lock');
+  }
+};
+
+const sendObject = (
+  object: Buffer,
+  range: string | undefined,
+  response: ServerResponse,
+  truncate: boolean,
+): void => {
+  const [, first = '0', last] = /^bytes=(\d+)-(\d+)?$/.exec(range ?? '') ?? [];
+  const end = Math.min(object.length, Number(last ?? object.length) + 1);
+  const body = object.subarray(Number(first), end);
+  if (range !== undefined)
+    response.setHeader('content-range', `bytes ${first}-${end - 1}/${object.length}`);
+  response.writeHead(range === undefined ? 200 : 206, { 'content-length': body.length });
+  if (truncate) response.write(body.subarray(0, body.length / 2), () => response.destroy());
+  else response.end(body);
+};
+
 export class S3Server {
   readonly objects = new Map<string, Buffer>();
   readonly uploads = new Map<string, Upload>();
@@ -85,6 +112,10 @@ export class S3Server {
   fault: (request: RecordedRequest) => Fault | undefined = () => undefined;
   /** Replaces the response to every listing. */
   listing: string | undefined;
+  /** The keys that are listed with the storage class `GLACIER`. */
+  readonly cold = new Set<string>();
+  /** Otherwise it sends whole objects, as HTTP allows. */
+  servesRanges = true;
   /** Offset of the server's clock. */
   aheadMs = 0;
   /** The largest request body received. */
@@ -149,7 +180,12 @@ export class S3Server {
     const body = await readBody(request);
     if (body === undefined) return;
     this.bodyBytesMax = Math.max(this.bodyBytesMax, body.length);
-    const recorded = { method: request.method ?? '', url: request.url ?? '' };
+    const recorded = {
+      method: request.method ?? '',
+      url: request.url ?? '',
+      range: request.headers.range,
+      accessKeyId: /Credential=(\w+)/.exec(request.headers.authorization ?? '')?.[1],
+    };
     this.seen.push(recorded);
     const fault = this.fault(recorded);
     if (fault === 'drop') {
@@ -159,6 +195,7 @@ export class S3Server {
     try {
       if (typeof fault === 'object') throw new S3Error(fault.status, fault.code);
       this.#authenticate(request, body);
+      if (request.method === 'PUT') requireContentMd5(request, body);
       this.#serve(request, body, response, fault === 'cut');
     } catch (error) {
       if (!(error instanceof S3Error)) throw error;
@@ -248,9 +285,12 @@ export class S3Server {
         if (key === '') return xml(this.listing ?? this.#list(searchParams));
         const object = this.objects.get(key);
         if (object === undefined) throw new S3Error(404, 'NoSuchKey');
-        response.writeHead(200, { 'content-length': object.length });
-        if (!truncate) return void response.end(object);
-        return response.write(object.subarray(0, object.length / 2), () => response.destroy());
+        return sendObject(
+          object,
+          this.servesRanges ? headers.range : undefined,
+          response,
+          truncate,
+        );
       }
       case 'PUT':
         this.objects.set(key, body);
@@ -292,7 +332,8 @@ export class S3Server {
     const contents = page.map((name) => {
       const escaped = name.replaceAll('&', '&amp;').replaceAll('<', '&lt;');
       const size = this.objects.get(name)?.length;
-      return `<Contents><Key>${escaped}</Key><Size>${size}</Size></Contents>`;
+      const storageClass = this.cold.has(name) ? 'GLACIER' : 'STANDARD';
+      return `<Contents><Key>${escaped}</Key><Size>${size}</Size><StorageClass>${storageClass}</StorageClass></Contents>`;
     });
     const next = isTruncated ? `<NextContinuationToken>${page.at(-1)}</NextContinuationToken>` : '';
     return `<ListBucketResult><IsTruncated>${isTruncated}</IsTruncated>${next}${contents.join('')}</ListBucketResult>`;

@@ -409,6 +409,11 @@ export const httpThreats = [
     'a crafted database hijacks the job that opens it',
     'it is confined, and has no credentials',
   ),
+  t(
+    'BAK-10',
+    'a compromised node deletes or overwrites the backups',
+    'a bucket with Object Lock keeps the earlier versions',
+  ),
   t('CFG-01', 'an accidentally unprotected node', 'no start'),
   t('CFG-02', 'an unknown setting', 'no start; the closest name is suggested'),
   t('CFG-03', 'an environment that weakens the process', 'no start'),

@@ -1,5 +1,15 @@
 // Builds a node's archiver, its watch of the store, and its schedules of backups and drills.
-
+//
+// A store holds backups, which are copies of the database, and segments, which are parts of the
+// log. A backup and the segments after it give the database at any later entry. The leader stores
+// both (scheduled/, archive/), checks that they are still there (watch/), and tries them (drill/).
+// Followers only check that they have the same store (sharing/). Throughout this directory:
+//
+// - The names of the objects say what can be restored (store/catalog.ts). There is no index that
+//   could be out of date, and a node needs no private key to continue or prune its archive.
+// - A store has no locks, so a second writer is detected, not prevented: a copy of a node (forks/),
+//   or another cluster (lineage/). Nothing expires then, and no restore guesses (restore/).
+// - Only child processes reach the store, and only confined ones open a database (sqlite/).
 import type { NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
 import type { NodeEffects } from '#io/effects.ts';

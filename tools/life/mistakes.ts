@@ -49,7 +49,7 @@ const copyVoter = async ({ site, terminal }: StepContext): Promise<Machine> => {
   return copy;
 };
 
-/** rebuilding.md, "A copy of a node has run". */
+/** backups.md, "Resolving a fork": a copy of a node has run. */
 const runCopy = async (context: StepContext, original: 'busy' | 'idle'): Promise<string> => {
   const { site, terminal, application, oracle } = context;
   await oracle.waitForArchive((await application.stop()).index, site.renewer);
@@ -82,7 +82,7 @@ const idleClone: Step = {
   run: (context) => runCopy(context, 'idle'),
 };
 
-/** rebuilding.md, "Two clusters in one store": a staging cluster gets production's settings. */
+/** backups.md, "Resolving a fork": a staging cluster gets production's settings. */
 const secondCluster: Step = {
   name: 'second-cluster',
   run: async (context) => {

@@ -1,5 +1,9 @@
 // Finds out from a listing whether a store holds several histories of one cluster, as it does after
 // a copy of a node has run. Restores, rebuilds, retention, the watch and the drill all ask here.
+//
+// Several timelines are normal, because a gap or a recovery begins one. Without a log to compare
+// with, only two things show a fork: a marker from a leader that has seen a rival, and segments in
+// one timeline that contradict each other.
 import { type Catalog, ofClusters, type Run } from '#backup/store/catalog.ts';
 import type { Segment, TimelineId } from '#backup/store/object-names.ts';
 import { CodedError } from '#errors.ts';

@@ -1,4 +1,15 @@
-// Turns what the operator asks for into a backup to start from and the last entry to replay.
+// Turns what the operator asks for into a plan: a backup, and the last entry to replay.
+//
+// A store holds clusters, a cluster has timelines, and a timeline has runs: backups and segments
+// with no entry missing between them (store/catalog.ts). Planning narrows these down in steps:
+//
+// 1. The options select a history. By default it is the newest cluster with its predecessors.
+// 2. The moment selects one run of that history, and an entry in the run.
+// 3. The replay starts from the run's last backup at or before that entry.
+//
+// Indexes repeat after a rebuild or a recovery, and times repeat if a clock goes backwards. A plan
+// never guesses between two matches, and never falls back to an earlier state than the one that was
+// asked for. It fails instead, and names the option that decides.
 import { type ArchiveSource, readEntries } from '#backup/archive/segments.ts';
 import {
   findMixedIndex,
@@ -26,6 +37,7 @@ export interface RestoreTarget {
   readonly timeline?: number | undefined;
 }
 
+/** Replay the run's entries after the backup, up to and including `lastIndex`. */
 export interface RestorePlan {
   readonly run: Run;
   readonly backup: Backup;
@@ -63,6 +75,7 @@ const notFound = (message: string, hint: string): CodedError =>
  * @throws CodedError `not_found` if there is none, or if no cluster is the newest
  */
 export const selectRuns = (catalog: Catalog, target: RestoreTarget): readonly Run[] => {
+  // Only rebuilds record which cluster follows which. Without records, clusters are unrelated.
   const hasLineage =
     (target.cluster ?? target.name) === undefined &&
     catalog.clusters.some(({ recordNames }) => recordNames.length > 0);
@@ -87,6 +100,7 @@ export const selectHistory = (catalog: Catalog, target: RestoreTarget): readonly
   return runs;
 };
 
+/** The objects of the one cluster that no other has replaced, and of its predecessors. */
 const newestLineage = (catalog: Catalog): Catalog => {
   const heads = headsOf(catalog.clusters);
   const [head] = heads;
@@ -103,34 +117,47 @@ export const planRestore = async (
   catalog: Catalog,
   target: RestoreTarget,
 ): Promise<RestorePlan> => {
-  const { to, before, name } = target;
-  const runs = selectHistory(catalog, target);
-  const named = catalog.backups.find((backup) => backup.name === name);
-  let run: Run;
-  let lastIndex: number;
-  if (to !== undefined) {
-    run = onlyRun(runs.filter(hasTime(to)), formatTime(to));
-    lastIndex = await indexAtTime(source, run, to);
-  } else if (before !== undefined) {
-    lastIndex = before - 1;
-    run = onlyRun(runs.filter(hasIndex(lastIndex)), `the state before entry ${before}`);
-  } else {
-    run = onlyRun(runs.slice(-1), 'the newest state');
-    lastIndex = named?.index ?? run.lastIndex;
-  }
-  const mixedIndex = findMixedIndex(segmentsOf(catalog, run));
-  if (mixedIndex !== undefined && lastIndex > mixedIndex && named === undefined) {
-    throw notFound(
-      `timeline ${run.timeline} mixes two histories after entry ${mixedIndex}`,
-      `Restore another timeline, add --before ${mixedIndex + 1}, or start from a later backup with --name.`,
-    );
-  }
-  run = withSharedPast(catalog, run);
+  const named = catalog.backups.find(({ name }) => name === target.name);
+  const moment = await findMoment(source, selectHistory(catalog, target), target, named);
+  // A named backup is one writer's state. The replay still refuses to add the other's entries.
+  if (named === undefined) requireUnmixed(catalog, moment);
+  const { lastIndex } = moment;
+  const run = withSharedPast(catalog, moment.run);
   const backup = named ?? run.backups.findLast(({ index }) => index <= lastIndex);
   if (backup !== undefined && backup.index <= lastIndex) return { run, backup, lastIndex };
   throw notFound(
     `entry ${lastIndex} of timeline ${run.timeline} cannot be restored: no backup leads to it, or entries before ${run.startIndex + 1} are missing`,
     'Choose another moment with --before or --to.',
+  );
+};
+
+/** The state after the entry `lastIndex` of a run. */
+type Moment = Omit<RestorePlan, 'backup'>;
+
+const findMoment = async (
+  source: ArchiveSource,
+  runs: readonly Run[],
+  { to, before }: RestoreTarget,
+  named: Backup | undefined,
+): Promise<Moment> => {
+  if (to !== undefined) {
+    const run = onlyRun(runs.filter(hasTime(to)), formatTime(to));
+    return { run, lastIndex: await indexAtTime(source, run, to) };
+  }
+  if (before !== undefined) {
+    const run = onlyRun(runs.filter(hasIndex(before - 1)), `the state before entry ${before}`);
+    return { run, lastIndex: before - 1 };
+  }
+  const run = onlyRun(runs.slice(-1), 'the newest state');
+  return { run, lastIndex: named?.index ?? run.lastIndex };
+};
+
+const requireUnmixed = (catalog: Catalog, { run, lastIndex }: Moment): void => {
+  const mixedIndex = findMixedIndex(segmentsOf(catalog, run));
+  if (mixedIndex === undefined || lastIndex <= mixedIndex) return;
+  throw notFound(
+    `timeline ${run.timeline} mixes two histories after entry ${mixedIndex}`,
+    `Restore another timeline, add --before ${mixedIndex + 1}, or start from a later backup with --name.`,
   );
 };
 
@@ -161,7 +188,8 @@ const onlyRun = (runs: readonly Run[], moment: string): Run => {
 const indexAtTime = async (source: ArchiveSource, run: Run, timeMs: number): Promise<number> => {
   const baseIndex = run.backups[0]?.index ?? 0;
   const segments = run.segments.filter(({ lastIndex }) => lastIndex > baseIndex);
-  // Only these can have a later write, or an earlier one that follows it.
+  // Download from the first segment with a later write to the last with an earlier one. That is a
+  // single segment, unless the clock went backwards.
   const from = segments.findIndex(({ toMs }) => toMs > timeMs);
   const through = segments.findLastIndex(({ fromMs }) => fromMs <= timeMs);
   if (from < 0) return run.lastIndex;

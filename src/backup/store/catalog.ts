@@ -1,5 +1,13 @@
 // What a store holds, as far as the names of its objects tell: the ranges of the log that can be
 // restored, and the objects that have expired. Names include the cluster, so clusters can share it.
+//
+// The objects of a timeline form runs, within which no entry is missing. A replay needs a backup to
+// start from, so a run's range begins at its first backup:
+//
+//   segments   [5-9] [10-14] [15-20]     [26-30]
+//   backups             12
+//   runs       5 ................ 20     26 ... 30
+//   range               12 ...... 20
 import type { ArchivePosition } from '#protocol/member.ts';
 import type { BackupStore } from './backup-store.ts';
 import { clustersFrom, type StoredCluster } from './lineage.ts';

@@ -114,6 +114,8 @@ export class S3Server {
   listing: string | undefined;
   /** The keys that are listed with the storage class `GLACIER`. */
   readonly cold = new Set<string>();
+  /** Further valid access keys, with the same secret. */
+  readonly otherKeyIds = new Set<string | undefined>();
   /** Otherwise it sends whole objects, as HTTP allows. */
   servesRanges = true;
   /** Offset of the server's clock. */
@@ -214,7 +216,8 @@ export class S3Server {
     if (authorization === null) throw new S3Error(403, 'AccessDenied', 'no signature');
     const [, credential = '', names = '', signature = ''] = authorization;
     const [key, day = '', scopeRegion, service, end] = credential.split('/');
-    if (key !== accessKeyId) throw new S3Error(403, 'InvalidAccessKeyId');
+    if (key !== accessKeyId && !this.otherKeyIds.has(key))
+      throw new S3Error(403, 'InvalidAccessKeyId');
     const time = String(headers['x-amz-date']);
     const scoped = scopeRegion === region && service === 's3' && end === 'aws4_request';
     if (!scoped || !time.startsWith(day)) throw new S3Error(400, 'AuthorizationHeaderMalformed');

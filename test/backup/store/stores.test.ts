@@ -12,6 +12,7 @@ import type {
 } from '#backup/store/backup-store.ts';
 import { openDirectoryStore } from '#backup/store/directory-store.ts';
 import { openStore, readStoreSettings } from '#backup/store/open-store.ts';
+import { PatientStore } from '#backup/store/patient-store.ts';
 import { choosePartBytes, S3Store } from '#backup/store/s3-store.ts';
 import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -277,6 +278,31 @@ test('a truncated download is an error', async (t) => {
   server.objects.set('own/x', randomBytes(4 * mib));
   server.fault = ({ method }) => (method === 'GET' ? 'cut' : undefined);
   await assert.rejects(download(store, 'x'), codedError('store_failed', /interrupted/));
+});
+
+for (const servesRanges of [true, false]) {
+  test(`a broken download continues, on a server that ${servesRanges ? 'serves' : 'ignores'} ranges`, async (t) => {
+    const { store, server } = await openS3(t);
+    const content = randomBytes(mib);
+    server.objects.set('own/x', content);
+    server.servesRanges = servesRanges;
+    server.fault = () => (server.seen.length === 1 ? 'cut' : undefined);
+    assert.ok(content.equals(await download(new PatientStore(store, { limitMs: 600_000 }), 'x')));
+    assert.match(server.seen[1]?.range ?? '', /^bytes=[1-9]\d*-$/);
+  });
+}
+
+test('waiting has a limit, and is not for refusals or a store that never responded', async (t) => {
+  const { store, server } = await openS3(t);
+  const waits: string[] = [];
+  const patient = new PatientStore(store, { limitMs: 100, onWait: (line) => waits.push(line) });
+  for (const fault of ['drop', { status: 403, code: 'InvalidObjectState' }] as const) {
+    server.fault = () => fault;
+    await assert.rejects(download(patient, 'x'), CodedError);
+  }
+  assert.deepEqual(waits, []);
+  server.fault = () => ({ status: 503, code: 'InternalError' });
+  await assert.rejects(patient.list(), codedError('store_failed', /InternalError/));
 });
 
 test('a directory store writes private files atomically and requires an existing directory', async (t) => {

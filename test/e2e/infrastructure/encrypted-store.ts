@@ -5,15 +5,15 @@ import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { CreateBucketCommand, S3Client } from '@aws-sdk/client-s3';
+import { type CreateBucketRequest, S3 } from '@aws-sdk/client-s3';
 import { openStore, readStoreSettings } from '#backup/store/open-store.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { eventually, freePortBase, removeDirectory } from '#test/e2e/support/cluster.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
 
-const credentials = { accessKeyId: 'stockade', secretAccessKey: 'test-secret' };
+export const administrator = { accessKeyId: 'stockade', secretAccessKey: 'test-secret' };
 
-const spawnSeaweed = (directory: string, port: number) => {
+const spawnSeaweed = (directory: string, port: number, access?: object) => {
   const ports = ['s3', 'master', 'volume', 'filer'].flatMap((service, at) => [
     `-${service}.port=${port + 10 * at}`,
     `-${service}.port.grpc=${port + 10 * at + 1}`,
@@ -26,6 +26,10 @@ const spawnSeaweed = (directory: string, port: number) => {
     '-master.telemetry=false',
     '-s3.port.iceberg=0',
   ];
+  if (access !== undefined) {
+    writeFileSync(join(directory, 'access.json'), JSON.stringify(access));
+    options.push('-s3.config=access.json');
+  }
   return spawn(
     'weed',
     [`-logdir=${directory}`, 'server', '-s3', `-dir=${directory}`, ...options, ...ports],
@@ -34,39 +38,55 @@ const spawnSeaweed = (directory: string, port: number) => {
       stdio: 'ignore',
       env: {
         PATH: process.env['PATH'],
-        AWS_ACCESS_KEY_ID: credentials.accessKeyId,
-        AWS_SECRET_ACCESS_KEY: credentials.secretAccessKey,
+        AWS_ACCESS_KEY_ID: administrator.accessKeyId,
+        AWS_SECRET_ACCESS_KEY: administrator.secretAccessKey,
       },
     },
   );
 };
 
-/** Everything is removed when the test ends. */
-export const startEncryptedStore = async (t: TestContext) => {
+/**
+ * Starts the server with one bucket. Everything is removed when the test ends.
+ *
+ * @param access its identities and policies; by default there is only the administrator
+ */
+export const startSeaweed = async (
+  t: TestContext,
+  bucket: CreateBucketRequest,
+  access?: object,
+) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-s3-'));
   const port = await freePortBase(4);
-  const seaweed = spawnSeaweed(directory, port);
+  const seaweed = spawnSeaweed(directory, port, access);
   t.after(() => killAndWait(seaweed, 'SIGKILL').then(() => removeDirectory(directory)));
   const endpoint = `http://127.0.0.1:${port}`;
-  const s3 = new S3Client({
-    endpoint,
-    region: 'us-east-1',
-    forcePathStyle: true,
-    credentials: { ...credentials },
-  });
-  t.after(() => s3.destroy());
+  const connect = (keys: typeof administrator): S3 => {
+    const client = new S3({
+      endpoint,
+      region: 'us-east-1',
+      forcePathStyle: true,
+      credentials: { ...keys },
+    });
+    t.after(() => client.destroy());
+    return client;
+  };
+  const s3 = connect(administrator);
   await eventually('the bucket is created', () => {
     assert.equal(seaweed.exitCode, null);
-    return s3.send(new CreateBucketCommand({ Bucket: 'backups' })).catch(() => false);
+    return s3.createBucket(bucket).catch(() => false);
   });
+  return { seaweed, directory, endpoint, connect };
+};
 
+export const startEncryptedStore = async (t: TestContext) => {
+  const { seaweed, directory, endpoint } = await startSeaweed(t, { Bucket: 'backups' });
   const key = join(directory, 'backup.key');
   const wrongKey = join(directory, 'wrong.key');
   for (const path of [key, wrongKey]) execFileSync('age-keygen', ['-o', path], { stdio: 'ignore' });
   const recipients = [execFileSync('age-keygen', ['-y', key], { encoding: 'utf8' }).trim()];
   const storeFile = join(directory, 'store.json');
   const settings = { type: 's3', endpoint, insecure: true, pathStyle: true, bucket: 'backups' };
-  writeFileSync(storeFile, JSON.stringify({ ...settings, ...credentials, recipients }), {
+  writeFileSync(storeFile, JSON.stringify({ ...settings, ...administrator, recipients }), {
     mode: 0o600,
   });
   const store = await openStore(readStoreSettings(storeFile, systemFiles), systemFiles, t.signal);

@@ -50,6 +50,8 @@ test('a rolling upgrade under load loses no acknowledged write', needsRelease, a
   const store = join(cluster.directory, 'backups.json');
   const verified = await stockade(['backups', 'verify', '--store', store]);
   assert.equal(verified.code, 0, verified.stderr);
+  const listed = await stockade(['backups', '--store', store]);
+  assert.equal(listed.stderr, '', 'the store shows no fork and no loss');
 });
 
 test('snapshots pass between the two releases in both directions', needsRelease, async (t) => {

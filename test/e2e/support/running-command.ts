@@ -3,6 +3,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import type { TestContext } from 'node:test';
 import { stockadeProgram } from '#test/programs.ts';
 import { eventually, freePortBase } from './cluster.ts';
+import { runtimeOf } from './old-release.ts';
 
 export class RunningCommand {
   readonly #child: ChildProcess;
@@ -15,14 +16,17 @@ export class RunningCommand {
     args: readonly string[],
     options: {
       readonly input?: string;
+      /** That of another release. */
+      readonly program?: string;
       readonly cwd?: string;
       readonly environment?: Readonly<Record<string, string>>;
       /** A command that executes the rest of its arguments. */
       readonly wrapper?: readonly string[];
     } = {},
   ) {
-    const node = [process.execPath, '--disable-warning=ExperimentalWarning'];
-    const [file = '', ...words] = [...(options.wrapper ?? []), ...node, stockadeProgram, ...args];
+    const { program = stockadeProgram } = options;
+    const node = [runtimeOf(program), '--disable-warning=ExperimentalWarning'];
+    const [file = '', ...words] = [...(options.wrapper ?? []), ...node, program, ...args];
     this.#child = spawn(file, words, {
       stdio: ['pipe', 'pipe', 'pipe'],
       // Do not inherit the environment: a node refuses some variables.

@@ -39,12 +39,20 @@ const identityOf = ({ accessKeyId, secretAccessKey }: typeof nodeKeys) => ({
   credentials: [{ accessKey: accessKeyId, secretKey: secretAccessKey }],
 });
 const access = {
-  identities: [
-    { ...identityOf(administrator), actions: ['Admin'] },
-    { ...identityOf(nodeKeys), policyNames: ['nodes'] },
-  ],
-  policies: [{ name: 'nodes', content: JSON.stringify(policy) }],
+  identities: [{ ...identityOf(administrator), actions: ['Admin'] }, identityOf(nodeKeys)],
 };
+const [statement] = policy.Statement;
+/** At AWS, `s3:PutObject` includes them. */
+const multipartActions = [
+  's3:CreateMultipartUpload',
+  's3:UploadPart',
+  's3:CompleteMultipartUpload',
+];
+/** The node's identity has no rights of its own, and gets those of the guide from the bucket. */
+const bucketPolicy = JSON.stringify({
+  ...policy,
+  Statement: [{ ...statement, Principal: '*', Action: [...statement.Action, ...multipartActions] }],
+});
 
 test(
   'BAK-10: backups in a locked bucket survive a compromised node',
@@ -58,6 +66,7 @@ test(
     const [admin, attacker] = [connect(administrator), connect(nodeKeys)];
     await admin.putObjectLockConfiguration({ ...bucket, ObjectLockConfiguration: lock });
     await admin.putBucketLifecycleConfiguration({ ...bucket, LifecycleConfiguration: lifecycle });
+    await admin.putBucketPolicy({ ...bucket, Policy: bucketPolicy });
     const storeFile = join(directory, 'store.json');
     const location = {
       endpoint,

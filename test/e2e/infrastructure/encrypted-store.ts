@@ -48,7 +48,7 @@ const spawnSeaweed = (directory: string, port: number, access?: object) => {
 /**
  * Starts the server with one bucket. Everything is removed when the test ends.
  *
- * @param access its identities and policies; by default there is only the administrator
+ * @param access its identities; by default there is only the administrator
  */
 export const startSeaweed = async (
   t: TestContext,

@@ -45,7 +45,7 @@ export const endsWithWrite = ({ lastIndex, lastTerm, lastDigest }: SegmentFields
   return lastDigest !== archivedDigest({ ...position, kind: 'barrier', data: noBytes });
 };
 
-/** Whether the name shows that a segment has no write: its period is empty, or it is one barrier. */
+/** Whether the name rules out a write: the period is empty, or it is one barrier. */
 export const hasOnlyBarriers = (segment: SegmentFields): boolean =>
   segment.fromMs > segment.toMs ||
   (segment.firstIndex === segment.lastIndex && !endsWithWrite(segment));

@@ -21,7 +21,7 @@ test('a store with passing faults', async (t) => {
     server.otherKeyIds.add(id);
     writeFileSync(
       profile,
-      `[default]\naws_access_key_id=${id}\naws_secret_access_key=${secretAccessKey}\n`,
+      `[default]\naws_access_key_id=${id}\naws_secret_access_key=${String(secretAccessKey)}\n`,
     );
   };
   issueKey('FIRST');

@@ -155,6 +155,11 @@ export const httpThreats = [
     'a cascade or a pragma passes table rules',
     'statements are authorized with the settings that they run with, through all their effects',
   ),
+  t(
+    'AZ-21',
+    'a granted view reveals its tables',
+    'a second analysis without them; a view that hides rows needs a barrier; no virtual tables',
+  ),
   t('AUTH-01..09', 'malformed credentials', '401 or 400'),
   t(
     'JWT-01',

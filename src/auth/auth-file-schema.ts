@@ -82,11 +82,15 @@ export const userSchema = closedObject({
       {
         read: tableNames,
         write: tableNames,
+        views: tableNames,
         schema: Type.Optional(
           Type.Boolean({ description: 'The user may read the definitions of all objects.' }),
         ),
       },
-      { description: 'The only tables that the user may read and write.' },
+      {
+        description:
+          'The only tables that the user may read and write, and the views that it may read without their tables.',
+      },
     ),
   ),
   tokens: Type.Optional(listOf(token, { maxItems: 100 })),

@@ -15,6 +15,7 @@ export interface NewerRule {
 }
 
 const newerRules: readonly NewerRule[] = [
+  { option: '--views', ability: 'view-rule', isIn: ({ tables }) => tables?.views !== undefined },
   {
     option: '--schema',
     ability: 'schema-rule',

@@ -1,13 +1,14 @@
 // The table rules of a restricted user, applied to what the authorizer has found in a statement.
 
+import type { Allowed } from '#protocol/authorization.ts';
 import { foldCase } from '#sql/names.ts';
+import { disclosureOf } from '#sql/pragmas.ts';
 
 /** The tables a statement accesses, including through views, triggers and cascades. */
-export interface AccessedTables {
-  readonly access: 'read' | 'write' | 'schema';
-  readonly reads: readonly string[];
-  readonly writes: readonly string[];
-}
+export type AccessedTables = Pick<
+  Allowed,
+  'access' | 'reads' | 'writes' | 'describes' | 'views' | 'viewProblem'
+>;
 
 /** Table-valued functions that only return their arguments. */
 const harmlessTableFunctions: ReadonlySet<string> = new Set([
@@ -23,18 +24,24 @@ const everyTable = '*';
 /** These hold values and counts from every table. */
 const derivedTable = /^sqlite_(?:stat\d|sequence)$/i;
 
-/** These hold the definitions of objects, and no rows of them. */
-const schemaTable =
-  /^(?:sqlite_(?:temp_)?(?:schema|master)|pragma_(?:(?:table|index)_(?:list|x?info)|foreign_key_list))$/i;
+/** Whether a table holds the definitions of objects, and none of their rows. */
+const showsSchema = (name: string): boolean =>
+  /^sqlite_(?:temp_)?(?:schema|master)$/i.test(name) || disclosureOf(name) === 'structure';
+
+const schemaAdvice = 'an administrator can allow that with: stockade user rules NAME --schema';
 
 /** The rules beside the lists of tables. */
 interface FurtherRules {
+  /** Views that may be read without a right to their tables. */
+  readonly views?: readonly string[];
   /** The definitions of all objects may be read. */
   readonly schema?: boolean;
 }
 
 /** The tables a user may read and write. */
 export class TableRules {
+  /** The granted views, sorted and in lower case. */
+  readonly views: readonly string[];
   readonly #read: ReadonlySet<string>;
   readonly #write: ReadonlySet<string>;
   readonly #schema: boolean;
@@ -43,21 +50,28 @@ export class TableRules {
   constructor(
     read: readonly string[],
     write: readonly string[],
-    { schema = false }: FurtherRules = {},
+    { views = [], schema = false }: FurtherRules = {},
   ) {
     this.#read = new Set(read.map(foldCase));
     this.#write = new Set(write.map(foldCase));
+    this.views = [...new Set(views.map(foldCase))].sort();
     this.#schema = schema;
   }
 
   /** The first forbidden action, such as "read the table t", or undefined if all are allowed. */
-  deniedAction({ access, reads, writes }: AccessedTables): string | undefined {
+  deniedAction(accessed: AccessedTables): string | undefined {
+    const { access, reads, writes, viewProblem } = accessed;
     // A trigger or view would run with the rights of other users.
     if (access === 'schema') return 'change the schema';
     const write = writes.find((name) => !this.#has(this.#write, name));
     if (write !== undefined) return `write the table ${write}`;
-    const read = reads.find((name) => !this.#mayRead(name));
-    return read === undefined ? undefined : `read the table ${read}`;
+    // The rules may have changed since the statement was analyzed for them.
+    const view = accessed.views?.find((name) => !this.views.includes(name));
+    if (view !== undefined) return `read the view ${view}`;
+    const read = reads.find((name) => !this.#mayRead(name, accessed));
+    if (read === undefined) return undefined;
+    const advice = showsSchema(read) ? schemaAdvice : viewProblem;
+    return advice === undefined ? `read the table ${read}` : `read the table ${read}; ${advice}`;
   }
 
   /** The lower-case names of the tables that may be read; undefined for all. */
@@ -76,13 +90,26 @@ export class TableRules {
     return {
       read: [...this.#read].sort(),
       write: [...this.#write].sort(),
+      ...(this.views.length > 0 && { views: this.views }),
       ...(this.#schema && { schema: true }),
     };
   }
 
-  #mayRead(name: string): boolean {
-    if (this.#has(this.#read, name) || harmlessTableFunctions.has(name)) return true;
-    return this.#schema && schemaTable.test(name);
+  #mayRead(name: string, accessed: AccessedTables): boolean {
+    if (this.#isListed(name, accessed) || harmlessTableFunctions.has(name)) return true;
+    if (this.#schema && showsSchema(name)) return true;
+    const disclosure = disclosureOf(name);
+    return disclosure === 'structure' ? this.#mayDescribe(accessed) : disclosure === 'settings';
+  }
+
+  #mayDescribe(accessed: AccessedTables): boolean {
+    const isOwn = (name: string) => this.#isListed(name, accessed) || this.#has(this.#write, name);
+    return accessed.describes?.every(isOwn) === true;
+  }
+
+  /** Only the authorizer knows whether a name in `views` is that of a view that can be granted. */
+  #isListed(name: string, { views }: AccessedTables): boolean {
+    return this.#has(this.#read, name) || views?.includes(foldCase(name)) === true;
   }
 
   #has(allowed: ReadonlySet<string>, name: string): boolean {

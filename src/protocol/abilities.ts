@@ -9,6 +9,8 @@ export const abilities = [
   'schema-rule',
   // Since 1.4: the steps of `stockade purge`.
   'purge',
+  // Since 1.4: `tables.views`.
+  'view-rule',
 ] as const;
 
 export type Ability = (typeof abilities)[number];

@@ -19,6 +19,12 @@ const allowed = fields({
   /** Tables read and written, also through views, triggers and foreign key actions. */
   reads: texts,
   writes: texts,
+  /** If known, the only tables whose structure the pragmas in `reads` show. */
+  describes: Type.Optional(texts),
+  /** The granted views among these, in lower case. `reads` omits what only they reach. */
+  views: Type.Optional(texts),
+  /** Why the grant of a view in `reads` does not apply, and what to do. */
+  viewProblem: Type.Optional(text),
   /** It only removes data, so it is accepted when the disk is nearly full. */
   frees: flag,
   /** A write that selects rows by LIMIT without an order that determines which. */

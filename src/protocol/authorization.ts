@@ -24,6 +24,8 @@ export type ResultColumn = Message<typeof columnSchema>;
 /** Texts to authorize in order. DDL in one text applies to those after it. */
 export interface AuthorizeRequest extends AuthorizationOptions {
   readonly texts: readonly string[];
+  /** The lower-case names of the views that the user may read without their tables. */
+  readonly views?: readonly string[] | undefined;
 }
 
 /** An allowed text and the objects that it accesses. User permissions are checked separately. */

@@ -250,6 +250,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   await starting.close();
   const admin = await openAdmin({
     node,
+    analyze: (request) => apiServers.analyze(request),
     notReadyReason: () => apiServers.notReadyReason(),
     overview: singleFlight(() => collectOverview(node, apiServers)),
     material,

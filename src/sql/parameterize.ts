@@ -50,7 +50,7 @@ const valuesMax = 2000;
 const tokensMax = 40_000;
 
 /** Statements on SQLite's own tables have special rules, and a NUL is refused. */
-const excludedText = /sqlite_|dbstat|\0/i;
+const excludedText = /sqlite_|pragma_|dbstat|\0/i;
 
 /**
  * Returns undefined if there is nothing to replace, or the text is not one query or data change

@@ -122,6 +122,30 @@ const ruleByName = new Map(pragmaRules.flatMap((rule) => rule.names.map((name) =
 /** The rule for a lower-case name; undefined for a pragma that SQLite does not have. */
 export const pragmaRuleOf = (name: string): PragmaRule | undefined => ruleByName.get(name);
 
+/**
+ * What the rows of a pragma tell a user with table rules.
+ *
+ * - `settings`: nothing about any table.
+ * - `structure`: the definition of the table or index in its argument, or without one, of all.
+ * - `data`: something that depends on the rows of tables.
+ */
+export type Disclosure = 'settings' | 'structure' | 'data';
+
+const structurePragmas = splitNames(
+  'foreign_key_list index_info index_list index_xinfo table_info table_list table_xinfo',
+);
+const dataPragmas = splitNames(
+  'data_version foreign_key_check freelist_count integrity_check page_count quick_check',
+);
+
+/** For the name of a pragma's table, such as `pragma_user_version`. Otherwise undefined. */
+export const disclosureOf = (table: string): Disclosure | undefined => {
+  const name = /^pragma_(\w+)$/i.exec(table)?.[1]?.toLowerCase() ?? '';
+  if (!ruleByName.has(name)) return undefined;
+  if (dataPragmas.includes(name)) return 'data';
+  return structurePragmas.includes(name) ? 'structure' : 'settings';
+};
+
 /** A classified PRAGMA statement. */
 export interface Pragma {
   /** Lower case, without quotes or schema. */

@@ -39,6 +39,7 @@ settings: {}
 users:
   app:
     perms: [query, execute, transaction]
+    # For example: tables: { read: [orders], write: [orders], views: [customer_country], schema: true }
 # From 1h to 366d. A token is replaced after a third of it, and stays valid to the end.
 tokenLifetime: 366d
 

@@ -13,12 +13,19 @@ import {
   resolveAuthFile,
   userCommand,
 } from './auth-file-edit.ts';
+import { describeRights } from './describe-rights.ts';
 import { obtainPasswordHash, passwordCommand } from './new-password.ts';
+import { warningsAbout } from './rule-warnings.ts';
 import { applyRules, parsePermissions, withRuleOptions } from './user-options.ts';
-import { openUserStore } from './user-store.ts';
+import { openUserStore, type UserStore } from './user-store.ts';
 
 const report = (message: string): void => {
   process.stderr.write(`${message}\n`);
+};
+
+const reportEffect = async (store: UserStore, user: UserEntry): Promise<void> => {
+  report(describeRights(user));
+  for (const warning of await warningsAbout(user, store.node)) report(`warning: ${warning}`);
 };
 
 const requireUnusedName = (users: readonly UserEntry[], name: string): void => {
@@ -57,6 +64,7 @@ const add = withRuleOptions(passwordCommand('add'))
       return [...users, user];
     });
     report(`added ${name} to ${store.name}`);
+    await reportEffect(store, user);
   });
 
 const passwd = passwordCommand('passwd')
@@ -135,15 +143,21 @@ const rules = withRuleOptions(userCommand('rules'))
   .description("restrict a user's source addresses, tables and statement times")
   .argument('<NAME>', 'the user')
   .option('--all-tables', 'remove the table restrictions')
-  .addHelpText('after', '\nExample: stockade user rules app --read orders,customers --write orders')
+  .addHelpText(
+    'after',
+    '\nExample: stockade user rules app --read orders,customers --write orders --schema',
+  )
   .action(async (name, options) => {
     const store = await openUserStore(options);
+    let changed = requireUser(store.read(), name);
     await store.edit((users) => {
       const user = requireUser(users, name);
       const { tables: _tables, ...unrestricted } = user;
-      return replaceUser(users, applyRules(options, options.allTables ? unrestricted : user));
+      changed = applyRules(options, options.allTables ? unrestricted : user);
+      return replaceUser(users, changed);
     });
     report(`changed the rules of ${name}`);
+    await reportEffect(store, changed);
   });
 
 export const editCommands = [add, passwd, remove, grant, revoke, rules];

@@ -34,6 +34,11 @@ const describeUser = (user: UserEntry) => ({
   allow_from: user.allow_from ?? ['anywhere'],
   read: user.tables === undefined ? ['*'] : (user.tables.read ?? []),
   write: user.tables === undefined ? ['*'] : (user.tables.write ?? []),
+  views: user.tables?.views ?? [],
+  schema:
+    user.tables === undefined ||
+    user.tables.schema === true ||
+    user.tables.read?.includes('*') === true,
   statement_deadline_ms: user.statement_deadline_ms ?? null,
   write_timeout_ms: user.write_timeout_ms ?? null,
   libsql_read_level: user.libsql_read_level ?? 'weak',
@@ -58,9 +63,19 @@ const list = userCommand('list')
         user.allow_from,
         user.read,
         user.write,
+        user.views,
       ].map((cell) => (cell.length === 0 ? '-' : cell.join(','))),
     );
-    const headings = ['USER', 'PERMISSIONS', 'PASSWORD', 'TOKENS', 'FROM', 'READS', 'WRITES'];
+    const headings = [
+      'USER',
+      'PERMISSIONS',
+      'PASSWORD',
+      'TOKENS',
+      'FROM',
+      'READS',
+      'WRITES',
+      'VIEWS',
+    ];
     process.stdout.write(formatTable([headings, ...rows]));
   });
 

@@ -22,6 +22,7 @@ export const withRuleOptions = <Options extends AuthFileOptions>(command: Comman
     )
     .option('--read <TABLES>', 'read these tables only (comma-separated)', splitList)
     .option('--write <TABLES>', 'write these tables only', splitList)
+    .option('--views <NAMES>', 'read these views, without a right to their tables', splitList)
     .option('--schema', 'with table rules: read the whole schema, as ORMs and the shell do')
     .option('--no-schema', 'take that right away')
     .option(
@@ -66,9 +67,15 @@ export const parsePermissions = (list: string): readonly Permission[] =>
 
 /** Any list makes a user restricted. `--schema` does not, because other users have that right. */
 const tableRulesFrom = (options: RuleOptions, old: UserEntry['tables']): UserEntry['tables'] => {
-  if ((old ?? options.read ?? options.write) === undefined) return undefined;
-  const { read = old?.read ?? [], write = old?.write ?? [], schema = old?.schema } = options;
-  return { read, write, ...(schema === true && { schema }) };
+  if ((old ?? options.read ?? options.write ?? options.views) === undefined) return undefined;
+  const {
+    read = old?.read ?? [],
+    write = old?.write ?? [],
+    views = old?.views ?? [],
+    schema = old?.schema,
+  } = options;
+  // An unused key is left out, because release 1.3 refuses it.
+  return { read, write, ...(views.length > 0 && { views }), ...(schema === true && { schema }) };
 };
 
 /** Applies the rule options to a user. Omitted options keep their previous values. */

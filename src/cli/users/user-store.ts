@@ -29,6 +29,8 @@ export interface UserStore {
   readonly name: string;
   /** False for a file that has yet to be created. */
   readonly exists: boolean;
+  /** The data directory of the node that enforces these users, if it is running. */
+  readonly node?: string;
   read(): Users;
   /** Calls `change` again if another command changed the users in the meantime. */
   edit(change: (users: Users) => Users): Promise<void>;
@@ -65,6 +67,7 @@ const storeOfNode = async (directory: string, path: string): Promise<UserStore> 
   const store = text === undefined ? fileStore(path) : clusterStore(directory, text);
   return {
     ...store,
+    node: directory,
     edit: async (change) => {
       const before = store.read();
       await requireUnderstood(directory, before, change(before));

@@ -2,11 +2,18 @@
 // request carries the credential, so a login ends as soon as that is revoked.
 import { signal } from '@preact/signals';
 
+export interface TableRules {
+  readonly read: readonly string[];
+  readonly write: readonly string[];
+  readonly views?: readonly string[];
+  readonly schema?: boolean;
+}
+
 /** The response of `/whoami`. */
 interface Identity {
   readonly user: string;
   readonly permissions: readonly string[];
-  readonly tables?: Readonly<Record<'read' | 'write', readonly string[]>>;
+  readonly tables?: TableRules;
 }
 
 interface Login {
@@ -33,11 +40,17 @@ export const mayAccess = (access: 'read' | 'write', table: string): boolean =>
     (name) => name === '*' || name.toLowerCase() === table.toLowerCase(),
   ) ?? true;
 
-/** The tables in the user's rules, if these hide the schema. It has no other way to list them. */
-export const listedTables = (): readonly string[] | undefined =>
-  mayAccess('read', '*')
-    ? undefined
-    : identity.value?.tables?.read.filter((name) => !name.startsWith('pragma_'));
+/** The lower-case names of the tables and views that the user may read; undefined for all. */
+export const listedTables = (): readonly string[] | undefined => {
+  const rules = identity.value?.tables;
+  if (rules === undefined || mayAccess('read', '*')) return undefined;
+  return [...new Set([...rules.read, ...(rules.views ?? [])])].filter(
+    (name) => !name.startsWith('pragma_'),
+  );
+};
+
+export const mayReadSchema = (): boolean =>
+  mayAccess('read', '*') || identity.value?.tables?.schema === true;
 
 /** A response with an error status, or with status 0, none at all. */
 export class ApiError extends Error {

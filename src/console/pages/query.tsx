@@ -3,7 +3,7 @@
 import type { EditorView } from '@codemirror/view';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { ClientStream, type Outcome, runOwnQuery } from '#console/api/hrana.ts';
-import { listedTables, may } from '#console/api/session.ts';
+import { listedTables, may, mayReadSchema } from '#console/api/session.ts';
 import { quoteName, storageClassOf, textOf } from '#console/sql/values.ts';
 import { Button, Empty, Notice, Panel, Spinner } from '#console/widgets/basics.tsx';
 import { Editor, type Schema } from '#console/widgets/editor.tsx';
@@ -30,7 +30,8 @@ const planPrefix = 'EXPLAIN QUERY PLAN ';
 
 const readSchema = async (signal: AbortSignal): Promise<Schema> => {
   const listed = listedTables();
-  if (listed !== undefined) return Object.fromEntries(listed.map((name) => [name, []]));
+  if (listed !== undefined && !mayReadSchema())
+    return Object.fromEntries(listed.map((name) => [name, []]));
   // The columns of a view or a virtual table may be unreadable, which would fail the whole query.
   const { rows } = await runOwnQuery(
     `SELECT l.name, (SELECT json_group_array(name) FROM pragma_table_info(iif(l.type = 'table', l.name, '')))

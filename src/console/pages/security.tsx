@@ -1,5 +1,5 @@
 // The security page: users, the expiry of tokens and certificates, and recent denials.
-import { getJson, may } from '#console/api/session.ts';
+import { getJson, may, type TableRules } from '#console/api/session.ts';
 import type { Status } from '#console/api/status.ts';
 import { Badge, Card, List, Notice, Page, Spinner, Time } from '#console/widgets/basics.tsx';
 import { formatRelative, formatTime } from '#console/widgets/format.ts';
@@ -9,7 +9,7 @@ interface User {
   readonly user: string;
   readonly permissions: readonly string[];
   readonly has_password: boolean;
-  readonly tables?: { readonly read?: readonly string[]; readonly write?: readonly string[] };
+  readonly tables?: TableRules;
   readonly allow_from?: readonly string[];
   readonly tokens: readonly { id: string; expires: string; note?: string; perms?: string[] }[];
   readonly signers: readonly { readonly id: string; readonly accepts: string }[];
@@ -38,8 +38,10 @@ const badges = (names: readonly string[]) => names.map((name) => <Badge key={nam
 
 const describeRules = ({ tables, allow_from: addresses }: User): string =>
   [
-    tables && `reads ${tables.read?.join(', ') || 'nothing'}`,
-    tables && `writes ${tables.write?.join(', ') || 'nothing'}`,
+    tables && `reads ${tables.read.join(', ') || 'nothing'}`,
+    tables && `writes ${tables.write.join(', ') || 'nothing'}`,
+    tables?.views && `reads the views ${tables.views.join(', ')}`,
+    tables?.schema && 'reads the schema',
     addresses && `from ${addresses.join(', ')}`,
   ]
     .filter(Boolean)

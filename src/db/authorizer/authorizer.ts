@@ -3,13 +3,14 @@
 // database. A statement is refused only if it reaches outside the database, would make replicas
 // differ or corrupt the file, or needs connection state that outlives its request.
 
+import { isDeepStrictEqual } from 'node:util';
 import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
 import type { Allowed, AuthorizationResult, AuthorizeRequest } from '#protocol/authorization.ts';
 import { dbstatQueryOf } from '#sql/dbstat.ts';
 import { foldCase } from '#sql/names.ts';
 import { literalsOf } from '#sql/parameterize.ts';
-import { isPragmaOn, type Pragma } from '#sql/pragmas.ts';
+import { disclosureOf, isPragmaOn, type Pragma } from '#sql/pragmas.ts';
 import { createdKind } from '#sql/schema-rules.ts';
 import { isDataChange, isSchemaEdit, type Refusal } from '#sql/statement-class.ts';
 import {
@@ -22,8 +23,10 @@ import {
 } from '#sql/statement-text.ts';
 import { nameOf } from '#sql/tokenizer.ts';
 import { hasUnorderedLimit } from '#sql/unordered-limit.ts';
+import { describedByAll, withDescribedTables } from './described-tables.ts';
 import { withSingleQuotes } from './double-quoted.ts';
 import { refuseModule } from './extension-rules.ts';
+import { GrantedViews } from './granted-views.ts';
 import { refuseIndexSettings } from './index-commands.ts';
 import { changeOf, initialState, type RequestState, stateAfter } from './request-state.ts';
 import { applySchemaChange, errorResult, type Origin, refusedResult } from './schema-changes.ts';
@@ -49,6 +52,9 @@ export class Authorizer {
   #state = initialState(false, false);
   #describe = false;
   #requestForeignKeys = false;
+  #viewNames: readonly string[] = [];
+  /** Built when a statement first needs it. A reader serves one set of rights, so one is enough. */
+  #grantedViews: GrantedViews | undefined;
 
   constructor(schema: readonly SchemaObject[], options: AuthorizerOptions = {}) {
     this.#origin = options.origin ?? 'request';
@@ -61,6 +67,7 @@ export class Authorizer {
   setSchema(schema: readonly SchemaObject[]): void {
     this.indexLiterals = indexLiteralsOf(schema);
     this.#schemaDb.setSchema(schema);
+    this.#forgetGrantedViews();
   }
 
   /** One result for each text. A text is authorized in the state that the earlier ones leave. */
@@ -74,6 +81,7 @@ export class Authorizer {
     }
     this.#describe = request.describe === true;
     this.#requestForeignKeys = foreignKeys;
+    this.#viewNames = request.views ?? [];
     let state = initialState(foreignKeys, prefix !== undefined);
     for (const parsed of (prefix ?? []).flatMap((text) => parseText(text).statements)) {
       const next = stateAfter(state, parsed);
@@ -93,6 +101,12 @@ export class Authorizer {
 
   close(): void {
     this.#schemaDb.close();
+    this.#forgetGrantedViews();
+  }
+
+  #forgetGrantedViews(): void {
+    this.#grantedViews?.close();
+    this.#grantedViews = undefined;
   }
 
   #moveTo(state: RequestState): string | undefined {
@@ -140,13 +154,29 @@ export class Authorizer {
           instead: [...texts, authorization.instead].join('; '),
         };
       }
-      allowed.push(authorization);
+      const described = withDescribedTables(authorization, authorized, this.#schemaDb);
+      allowed.push(this.#withGrantedViews(described, authorized));
       texts.push(dbstat?.text ?? parsed.text);
       isRewritten ||= authorized !== original;
     }
     return isRewritten
       ? { ...combineResults(allowed), instead: texts.join('; ') }
       : combineResults(allowed);
+  }
+
+  #withGrantedViews(real: Allowed, parsed: ParsedStatement): Allowed {
+    const names = this.#viewNames;
+    // A user with views may not change the schema, so only the committed one needs stand-ins.
+    if (names.length === 0 || this.#state.changes.length > 0) return real;
+    // Preparing a PRAGMA would run it, so one that describes nothing must end here too.
+    const used = real.describes ?? (parsed.pragma === undefined ? real.reads : []);
+    if (!used.some((name) => names.includes(foldCase(name)))) return real;
+    if (!isDeepStrictEqual(this.#grantedViews?.names, names)) this.#forgetGrantedViews();
+    this.#grantedViews ??= new GrantedViews(names, this.#schemaDb);
+    return this.#grantedViews.apply(real, parsed, (schemaDb) => {
+      schemaDb.configure({ ...this.#state.settings, ['foreign_keys']: false });
+      return this.#authorizeByPreparing(parsed, schemaDb);
+    });
   }
 
   /** TEMP statistics would hide sqlite_stat1. They only affect speed, so none are gathered. */
@@ -172,7 +202,7 @@ export class Authorizer {
     // SQLite cannot prepare libSQL's ALTER COLUMN. The table that results is checked below.
     const authorization: AuthorizationResult =
       columnChangeOf(parsed) === undefined
-        ? this.#authorizeByPreparing(parsed)
+        ? this.#authorizeByPreparing(parsed, this.#schemaDb)
         : { ...allowedDefaults, access: 'schema' };
     if (authorization.kind !== 'allowed' || parsed.access !== 'schema') return authorization;
     const change = changeOf(parsed, this.#state);
@@ -189,7 +219,9 @@ export class Authorizer {
   ): AuthorizationResult {
     const table = `pragma_${name}`;
     if (treatment === 'replicated') return { ...allowedDefaults, access: 'schema' };
-    if (treatment === 'read') return { ...allowedDefaults, returnsRows: true, reads: [table] };
+    // An ignored assignment, as in `PRAGMA page_count = 0`, still responds with the value.
+    if (treatment === 'read' || disclosureOf(table) === 'data')
+      return { ...allowedDefaults, returnsRows: true, reads: [table] };
     if (treatment !== 'request') return allowedDefaults;
     // Overriding the setting of the request affects tables that the user's rules may not include.
     const overrides = name === 'foreign_keys' && isPragmaOn(argument) !== this.#requestForeignKeys;
@@ -218,8 +250,7 @@ export class Authorizer {
     return { ...allowedDefaults, access: 'write', frees: true };
   }
 
-  #authorizeByPreparing(original: ParsedStatement): AuthorizationResult {
-    const schemaDb = this.#schemaDb;
+  #authorizeByPreparing(original: ParsedStatement, schemaDb: SchemaDb): AuthorizationResult {
     // A write to sqlite_stat1 is maintenance for the writer, but may reach only what a write may.
     const isWrite = isDataChange(original.verb) && !original.explained;
     const parsed: ParsedStatement = isWrite ? { ...original, access: 'write' } : original;
@@ -243,7 +274,7 @@ export class Authorizer {
       const enforced = analyzeStatement(schemaDb, parsed);
       if (enforced.prepared.kind === 'error') return errorResult(enforced.prepared.message);
       if (enforced.prepared.kind === 'refused') return refusedResult(enforced.prepared.refusal);
-      analyses.push(...this.#analyzeForeignKeyActions(analysis, enforced));
+      analyses.push(...this.#analyzeForeignKeyActions(analysis, enforced, schemaDb));
     }
     return {
       ...allowedDefaults,
@@ -272,15 +303,16 @@ export class Authorizer {
   #analyzeForeignKeyActions(
     own: StatementAnalysis,
     enforced: StatementAnalysis,
+    schemaDb: SchemaDb,
   ): readonly StatementAnalysis[] {
     const actions = [...enforced.accessed.unnamedChanges].filter(
       (text) => !own.accessed.unnamedChanges.has(text),
     );
     if (actions.length === 0) return [];
-    this.#schemaDb.configure({ ...this.#state.settings, ['foreign_keys']: false });
+    schemaDb.configure({ ...this.#state.settings, ['foreign_keys']: false });
     return actions
       .flatMap((text) => parseText(text).statements)
-      .map((action) => analyzeStatement(this.#schemaDb, action))
+      .map((action) => analyzeStatement(schemaDb, action))
       .map((analysis) => (analysis.prepared.kind === 'prepared' ? analysis : enforced));
   }
 
@@ -324,6 +356,9 @@ const allowedDefaults: Allowed = {
 const combineResults = (results: readonly Allowed[]): Allowed => {
   if (results.length < 2) return results[0] ?? allowedDefaults;
   const accesses = new Set(results.map(({ access }) => access));
+  const describes = describedByAll(results);
+  const views = new Set(results.flatMap((result) => result.views ?? []));
+  const [viewProblem] = results.flatMap((result) => result.viewProblem ?? []);
   return {
     kind: 'allowed',
     access: (['schema', 'write'] as const).find((access) => accesses.has(access)) ?? 'read',
@@ -331,6 +366,9 @@ const combineResults = (results: readonly Allowed[]): Allowed => {
     parameters: results.reduce((sum, { parameters }) => sum + parameters, 0),
     reads: [...new Set(results.flatMap(({ reads }) => reads))],
     writes: [...new Set(results.flatMap(({ writes }) => writes))],
+    ...(describes && { describes }),
+    ...(views.size > 0 && { views: [...views] }),
+    ...(viewProblem !== undefined && { viewProblem }),
     frees: results.every(({ frees, access }) => frees || access === 'read'),
     unordered: results.some(({ unordered }) => unordered),
     vacuum: results.some(({ vacuum }) => vacuum),

@@ -292,6 +292,14 @@ export class SchemaDb {
     return this.#sqlByName(name, "type = 'index'")[0] ?? '';
   }
 
+  /** The table of an index, also of an automatic one; undefined if there is no such index. */
+  tableOfIndex(name: string): string | undefined {
+    // The index of a WITHOUT ROWID table's key has no row in sqlite_schema.
+    const query = `SELECT t.name FROM main.sqlite_schema t, temp.pragma_index_list(t.name) i
+      WHERE t.type = 'table' AND i.name = ? COLLATE NOCASE`;
+    return this.#queryColumn(query, name)[0];
+  }
+
   /** A table's columns: lower-case name, declared type, and whether it is in the primary key. */
   columnsOf(table: string): readonly { name: string; type: string; isKey: boolean }[] {
     if (this.textOfTable(table) === '') return [];

@@ -36,7 +36,7 @@ export interface AuthOptions {
 export const recheckAccess = (request: FastifyRequest): void => {
   const { login } = request.state;
   if (login !== undefined && currentPrincipal(request, login) !== login.principal)
-    checkAccess(callerOf(request), permissionsOf(request));
+    checkAccess(callerOf(request), requiredPermissionsOf(request));
 };
 
 const currentPrincipal = ({ server, socket }: FastifyRequest, login: Login) =>
@@ -91,6 +91,10 @@ const permissionsOf = ({ state }: FastifyRequest) => {
   return state.config.permissions;
 };
 
+/** Valid credentials never get less than none do. */
+const requiredPermissionsOf = (request: FastifyRequest) =>
+  request.state.config.anonymous === true ? [] : permissionsOf(request);
+
 export class Authenticator {
   readonly #options: AuthOptions;
 
@@ -128,9 +132,10 @@ export class Authenticator {
     state.user = login.principal.name;
     const isNewLogin = connections.recordLogin(state.connection, login);
     if (isNewLogin) listener.recordLogin(request.socket, login);
-    const permissions = permissionsOf(request);
+    const permissions = requiredPermissionsOf(request);
     if (!login.principal.mayAll(permissions)) {
-      const message = `This user lacks the permission ${permissions.join(' and ')}; an administrator can grant it`;
+      const missing = permissions.filter((permission) => !login.principal.may(permission));
+      const message = `This user lacks the permission ${missing.join(' and ')}; an administrator can grant it`;
       throw this.#deny(request, state.user, errorResponse('permission_denied', message));
     }
     return audit.admit(request, login, isNewLogin);

@@ -38,7 +38,7 @@ declare module 'fastify' {
   interface FastifyContextConfig {
     /** The user needs all of these; an empty list admits any user. Every route must declare it. */
     readonly permissions?: readonly Permission[];
-    /** Requests without credentials are served too. */
+    /** Requests without credentials, or without the permissions, are served too. */
     readonly anonymous?: boolean;
     /** The route can change data or the cluster, so its errors report `applied`. */
     readonly mutates?: boolean;

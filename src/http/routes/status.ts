@@ -43,7 +43,7 @@ export const statusRoutes: FastifyPluginAsyncTypebox = async (app) => {
     url: '/readyz',
     config: { permissions: ['ready'], anonymous: true },
     schema: {
-      summary: 'Reports whether this node is ready. The details need credentials.',
+      summary: 'Reports whether this node is ready. The details need the permission ready.',
       querystring: querySchema('leader', 'noleader', 'sync', 'linger', 'timeout'),
       response: {
         200: textOf('The node is ready.', 'text/plain'),
@@ -54,8 +54,9 @@ export const statusRoutes: FastifyPluginAsyncTypebox = async (app) => {
       const { listener, backend } = app.services;
       listener.lingers ||= 'linger' in (request.query as object);
       const { noLeader, sync } = request.state.parameters;
-      // An unauthenticated client may not cause traffic between the nodes.
-      const maySync = sync && request.state.login !== undefined;
+      const seesDetails = request.state.login?.principal.may('ready') === true;
+      // Other clients may not cause traffic between the nodes.
+      const maySync = sync && seesDetails;
       const readiness = await readinessChecks(
         app.services,
         noLeader,
@@ -66,7 +67,7 @@ export const statusRoutes: FastifyPluginAsyncTypebox = async (app) => {
       const checks = mustLead ? [...readiness, role] : readiness;
       const ready = checks.every(hasPassed);
       reply.code(ready ? 200 : 503);
-      if (request.state.login !== undefined) return checks.join('\n');
+      if (seesDetails) return checks.join('\n');
       if (!ready && app.services.awaitsCluster) return 'not ready: waiting for the other nodes';
       // haproxy.cfg looks for these words.
       if (!ready && backend.viewAgeMs() > leaderContactTimeoutMsMin)

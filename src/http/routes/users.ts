@@ -17,7 +17,12 @@ const reloaded = closedObject(
 
 const optionalText = Type.Optional(Type.String());
 const tableRules = Type.Optional(
-  closedObject({ read: names, write: names, schema: Type.Optional(Type.Boolean()) }),
+  closedObject({
+    read: names,
+    write: names,
+    views: Type.Optional(names),
+    schema: Type.Optional(Type.Boolean()),
+  }),
 );
 
 const userSchema = closedObject({

@@ -169,8 +169,8 @@ export class RequestAuthorizer {
     const { user, requestId } = running.caller;
     const deadlineMs =
       running.request.kind === 'query' ? authorizeDeadlineMs : authorizeWriteDeadlineMs;
-    const { rights } = running.enter('authorizing');
-    const job = { ...options, user, rights, requestId, texts, deadlineMs };
+    const { rights, tables } = running.enter('authorizing');
+    const job = { ...options, user, rights, requestId, texts, views: tables?.views, deadlineMs };
     const reply = accepted(await this.#backend.authorize(job, running));
     running.checkAccess();
     return reply;

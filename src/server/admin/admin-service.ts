@@ -15,6 +15,7 @@ import type {
 import type { Channel } from '#ipc/channel.ts';
 import type { ClusterOverview } from '#json/cluster-overview.ts';
 import type { MemberRecord } from '#protocol/member.ts';
+import type { ApiServers } from '#server/api/api-servers.ts';
 import type { NodeUsers } from '#server/node-users.ts';
 import type { Purge } from '#server/purge/purge.ts';
 import type { RaftNode } from '#server/raft-node.ts';
@@ -27,6 +28,7 @@ export interface AdminContext {
   readonly overview: () => Promise<ClusterOverview>;
   /** Why /readyz would respond with 503, or an empty string. */
   readonly notReadyReason: () => Promise<string>;
+  readonly analyze: ApiServers['analyze'];
   readonly admission: Admission;
   readonly users: NodeUsers;
   readonly renewal: RenewalService;
@@ -99,6 +101,9 @@ export const createAdminService = (channel: Channel, context: AdminContext) => {
       renewal.orderCertificates(request),
 
     getUsers: () => users.textToEdit(),
+
+    /** Finds what statements would access, so that `stockade user` can check table rules. */
+    analyze: context.analyze,
 
     setUsers: (change: UsersChange) => runAudited('change users', () => users.replace(change)),
   };

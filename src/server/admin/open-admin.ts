@@ -18,6 +18,7 @@ export interface AdminOptions {
   readonly node: RaftNode;
   readonly overview: AdminContext['overview'];
   readonly notReadyReason: AdminContext['notReadyReason'];
+  readonly analyze: AdminContext['analyze'];
   readonly material: () => PeerMaterial;
   readonly runAudited: AuditedRunner;
   readonly renewal: RenewalService;
@@ -31,7 +32,8 @@ export interface OpenAdmin {
 
 /** @throws CodedError `storage_failed` when the socket cannot be opened */
 export const openAdmin = async (options: AdminOptions): Promise<OpenAdmin> => {
-  const { node, overview, notReadyReason, material, runAudited, renewal, users, log } = options;
+  const { node, overview, notReadyReason, analyze, material, runAudited, renewal, users, log } =
+    options;
   const { config, effects, identity, members, membership } = node;
   const admission = new Admission({
     cluster: identity.cluster,
@@ -54,6 +56,7 @@ export const openAdmin = async (options: AdminOptions): Promise<OpenAdmin> => {
       node,
       overview,
       notReadyReason,
+      analyze,
       admission,
       users,
       renewal,

@@ -8,6 +8,7 @@ import { runningQuerySchema } from '#http/service/query-schema.ts';
 import type { ChildChecks } from '#ipc/child-channel.ts';
 import { amount, bytes, fields, flag, ignored, shapeOf, text } from '#json/message-shape.ts';
 import { count } from '#json/shapes.ts';
+import { resultSchema } from '#protocol/authorization-schema.ts';
 import { expiriesSchema } from '#server/expiry-alarms.ts';
 import { samplesSchema } from '#telemetry/sample-schema.ts';
 import { statisticsSchema } from '#telemetry/statement-schemas.ts';
@@ -27,6 +28,7 @@ export const apiServerChecks: ChildChecks<ApiService, NodeService & HostService>
     setPeerExpiries: ignored,
     serveForwarded: shapeOf(bytes),
     replaceUsers: shapeOf(usersReplySchema),
+    analyze: shapeOf(Type.Array(resultSchema)),
     reload: shapeOf(text),
     readerExceededBudget: ignored,
     chargeTemporaryFiles: ignored,

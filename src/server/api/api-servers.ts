@@ -14,6 +14,7 @@ import type { Channel, Notifier, Remote } from '#ipc/channel.ts';
 import { type Child, spawnChild } from '#ipc/child.ts';
 import { type ChildChecks, connectChild, failOnlyTheCall } from '#ipc/child-channel.ts';
 import { watchLiveness } from '#ipc/liveness.ts';
+import type { AuthorizationResult, AuthorizeRequest } from '#protocol/authorization.ts';
 import type { Holder } from '#protocol/forward.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import type { Sample } from '#telemetry/exposition.ts';
@@ -34,6 +35,8 @@ const restartDelayMs = 200;
 const silentMsMax = 15_000;
 /** `stockade status` must still answer while an API server hangs. */
 const readinessMsMax = 5000;
+/** Includes the start of a reader on a busy machine. */
+const analysisMsMax = 30_000;
 
 /** Limiting the young generation halves memory use under 256 clients, at the same CPU cost. */
 const semiSpaceMib = 8;
@@ -156,6 +159,15 @@ export class ApiServers {
     if (reply.kind === 'kept') return reply;
     const cutOffCounts = replies.map((each) => (each.kind === 'reloaded' ? each.cutOff : 0));
     return { ...reply, cutOff: cutOffCounts.reduce((sum, count) => sum + count, 0) };
+  }
+
+  /** Finds what statements would access, without running them. @throws CodedError */
+  async analyze(request: AuthorizeRequest): Promise<readonly AuthorizationResult[]> {
+    const [server] = this.#running;
+    const results =
+      server && (await withTimeout(server.calls.analyze(request), analysisMsMax, undefined));
+    if (results === undefined) throw new CodedError('not_ready', 'no API server responds');
+    return results;
   }
 
   /** Reloads certificates in every server and returns their reports. */

@@ -3,7 +3,10 @@
 import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import { toCodedError } from '#errors.ts';
 import type { ApiServer } from '#http/api-server.ts';
+import { authorizeDeadlineMs } from '#http/limits.ts';
+import { accepted } from '#http/service/data-request.ts';
 import { invariant } from '#invariant.ts';
+import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import type { Expiries } from '#server/expiry-alarms.ts';
 import type { Sample } from '#telemetry/exposition.ts';
@@ -27,6 +30,9 @@ export interface PushedState {
   peerExpiries: readonly CertificateExpiry[];
   denied: readonly DeniedRecord[];
 }
+
+/** No user can have this name, so none shares its reader. */
+const operator = { user: 'stockade user', requestId: '' };
 
 export type ApiService = ReturnType<typeof createApiService>;
 
@@ -64,6 +70,12 @@ export const createApiService = (
 
     /** Replaces all users atomically with this auth file's. An invalid one changes nothing. */
     replaceUsers: (text: string) => started().replaceUsers(text),
+
+    /** Finds what statements would access, for the operator. @throws CodedError from the pool */
+    analyze: async (request: AuthorizeRequest) => {
+      const reply = await started().readers.authorize(operator, request, authorizeDeadlineMs);
+      return accepted(reply).authorizations;
+    },
 
     /** Reloads certificates and describes what changed. */
     reload: () => started().reload(),

@@ -46,6 +46,10 @@ const curator = newUser('curator', {
   perms: ['ui', 'query'],
   tables: { read: ['Album', 'Artist', 'pragma_foreign_key_list', 'pragma_table_xinfo'] },
 });
+const analyst = newUser('analyst', {
+  perms: ['ui', 'query'],
+  tables: { read: ['Album'], views: ['Country'], schema: true },
+});
 const archivist = newUser('archivist', { perms: ['ui', 'backup'] });
 
 let cluster: Cluster;
@@ -59,7 +63,7 @@ before(async () => {
   await loadChinook(cluster);
   await setUsers(
     cluster,
-    [owner, clerk, curator, archivist].map(({ entry }) => entry),
+    [owner, clerk, curator, analyst, archivist].map(({ entry }) => entry),
   );
 });
 after(async () => {
@@ -293,6 +297,18 @@ test('a user with table rules counts, exports and deletes within them, and cause
   await applyEdit(page, 'Delete 2 rows');
   assert.equal(await countOf('Artist'), 273);
   assert.doesNotMatch((await cluster.request(0, '/auth/denials')).text, /clerk/);
+});
+
+test('a user with --schema and a view sees only its own tables, with their structure', async (t) => {
+  await cluster.execute(0, ['CREATE VIEW Country AS SELECT CustomerId, Country FROM Customer']);
+  t.after(() => cluster.execute(0, ['DROP VIEW Country']));
+  const page = await openAs(t, analyst, 'tables/Country');
+  await seeFirstRow(page, '1', 'Brazil');
+  assert.equal(await page.getByRole('navigation', { name: 'Tables' }).getByRole('link').count(), 2);
+  await openTable(page, 'Album');
+  await page.getByText('Structure', { exact: true }).click();
+  await see(page, 'IFK_AlbumArtistId');
+  assert.doesNotMatch((await cluster.request(0, '/auth/denials')).text, /analyst/);
 });
 
 test('rules that show foreign keys let a user follow those between its own tables', async (t) => {

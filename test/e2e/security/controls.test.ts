@@ -582,3 +582,17 @@ test('JWT-05 an issuer that cannot be reached raises an alarm until its signer i
   await setUsers(cluster, []);
   await eventually('the alarm is cleared', async () => !(await hasAlarm()));
 });
+
+test('AZ-21 a granted view can be read through every way in, and its table through none', async () => {
+  await cluster.execute(0, [
+    "CREATE TABLE person AS SELECT 'ada' AS name, 10 AS salary",
+    'CREATE VIEW staff AS SELECT name FROM person',
+  ]);
+  const tables = { read: ['t'], write: ['t'], views: ['staff'] };
+  for (const cell of await createCells(entrancesExcept('load'), { tables })) {
+    const read = (query: string) => run(cell, [statementOf(cell.way, `(${query})`)]);
+    assert.doesNotMatch(await read('SELECT name FROM staff'), failed, cell.way.name);
+    const disguised = 'WITH staff AS (SELECT salary FROM person) SELECT * FROM staff';
+    assert.match(await read(disguised), /read the table person/, cell.way.name);
+  }
+});

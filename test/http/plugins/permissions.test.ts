@@ -30,7 +30,7 @@ const requiredByPath: Readonly<Record<string, readonly Permission[]>> = {
   '/nodes': ['status'],
   '/cluster': ['status'],
   '/leader': ['leader-ops'],
-  '/readyz': ['ready'],
+  '/readyz': [],
   '/consistency': ['status'],
   '/whoami': [],
   '/licenses': ['status'],
@@ -46,8 +46,8 @@ const requiredByPath: Readonly<Record<string, readonly Permission[]>> = {
   '/queries/:id': ['kill'],
   '/': [],
   '/console': [],
-  '/console/': ['ui'],
-  '/console/:id': ['ui'],
+  '/console/': [],
+  '/console/:id': [],
 };
 
 /** The responses of anonymous routes. */
@@ -285,4 +285,10 @@ test('BF-06 unknown users and wrong passwords get the same response', async (con
   });
   assert.deepEqual(shapes[1], shapes[0]);
   assert.deepEqual(shapes[2], shapes[0]);
+});
+
+test('a denial names only the permissions that are missing', async (context) => {
+  const { send } = await openTestApiServer(context);
+  const { text } = await send('POST', '/db/request', { user: 'only-query', body: '["SELECT 1"]' });
+  assert.match(text, /lacks the permission execute;/);
 });

@@ -67,6 +67,8 @@ test("/readyz shows rqlite's details only to authorized users", async (context) 
   const ready = async (query = ''): Promise<readonly [number, string, string]> => {
     const response = await send('GET', `/readyz${query}`, { user: 'only-ready' });
     const anonymous = await send('GET', `/readyz${query}`);
+    const service = await send('GET', `/readyz${query}`, { user: 'only-query' });
+    assert.deepEqual([service.status, service.text], [anonymous.status, anonymous.text]);
     assert.equal(anonymous.status, response.status);
     assert.equal(response.headers['content-type'], 'text/plain; charset=utf-8');
     return [response.status, response.text, anonymous.text];

@@ -1,7 +1,7 @@
 // Says what deleting some rows will do, and deletes them in one statement if the user agrees.
 import { useState } from 'preact/hooks';
 import { queryWith, runSql } from '#console/api/hrana.ts';
-import { listedTables } from '#console/api/session.ts';
+import { mayReadSchema } from '#console/api/session.ts';
 import {
   type DeleteEffect,
   followedRowsMax,
@@ -48,7 +48,7 @@ export const DeleteQuestion = (props: {
   const sql = deleteSql(table, rows);
   const { value, error, isLoading } = useLoad(
     async (signal) => {
-      if (listedTables() !== undefined) throw new Error('your table rules hide the schema.');
+      if (!mayReadSchema()) throw new Error('your table rules hide the schema.');
       return await readDeleteEffects(queryWith(signal), table.name, rowsConditionOf(table, rows));
     },
     [sql],

@@ -1,7 +1,7 @@
 // The tables page: a list of tables, and the rows or the structure of one.
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { queryWith, runOwnQuery } from '#console/api/hrana.ts';
-import { listedTables, mayAccess } from '#console/api/session.ts';
+import { listedTables, mayAccess, mayReadSchema } from '#console/api/session.ts';
 import { type ForeignKey, foreignKeySources, readForeignKeys } from '#console/sql/foreign-keys.ts';
 import {
   countedRowsMax,
@@ -27,11 +27,19 @@ interface Schema {
   readonly foreignKeys: readonly ForeignKey[];
 }
 
+const readableTables = async (query: Query): Promise<Schema['tables']> => {
+  const listed = listedTables();
+  if (listed === undefined) return await listTables(query);
+  if (!mayReadSchema())
+    return listed.map((name) => ({ name, kind: mayAccess('read', name) ? 'table' : 'view' }));
+  return (await listTables(query)).filter(({ name }) => listed.includes(foldCase(name)));
+};
+
 const readSchema = async (query: Query): Promise<Schema> => {
-  const tables =
-    listedTables()?.map((name) => ({ name, kind: 'table' as const })) ?? (await listTables(query));
+  const tables = await readableTables(query);
   const names = tables.map(({ name }) => name);
-  const seesKeys = foreignKeySources.every((source) => mayAccess('read', source));
+  const seesKeys =
+    mayReadSchema() || foreignKeySources.every((source) => mayAccess('read', source));
   return { tables, foreignKeys: seesKeys ? await readForeignKeys(query, names) : [] };
 };
 
@@ -139,12 +147,14 @@ const TableView = (props: {
 }) => {
   const { name, schema, search, onChanged } = props;
   const address = useMemo(() => addressFrom(search), [search]);
-  const seesSchema = listedTables() === undefined;
+  const seesSchema = mayReadSchema();
   const { value: table, error } = useLoad(
     async (signal) => {
       // The name comes from the address. SQLite would also take that of a table-valued function.
       if (!schema.tables.some((each) => each.name === name))
-        throw new Error(`There is no table ${name}${seesSchema ? '' : ' in your table rules'}.`);
+        throw new Error(
+          `There is no table ${name}${listedTables() ? ' in your table rules' : ''}.`,
+        );
       return await (seesSchema
         ? readTable(queryWith(signal), name)
         : guessTable((sql) => runOwnQuery(sql, signal), name));

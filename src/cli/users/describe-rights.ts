@@ -1,0 +1,47 @@
+// Says what a user can do, as the result of its permissions and rules together.
+
+import type { UserEntry } from '#auth/auth-file-schema.ts';
+import type { Permission } from '#auth/principal.ts';
+
+/** A heading and one indented line for each right, without a final line break. */
+export const describeRights = (user: UserEntry): string => {
+  const { username, perms, tables, allow_from: addresses = ['anywhere'] } = user;
+  const {
+    read = [],
+    write = [],
+    views = [],
+    schema = false,
+  } = tables ?? { read: ['*'], write: ['*'] };
+  const has = (permission: Permission): boolean =>
+    perms.includes(permission) || perms.includes('all');
+  const needing = (permission: Permission, right: string): string =>
+    has(permission) || right === 'nothing'
+      ? right
+      : `${right}, but it lacks the permission ${permission}`;
+  const readSchema =
+    schema || read.includes('*')
+      ? 'read'
+      : 'only the columns and keys of its own tables; ORMs and the shell may need --schema';
+  const rights = {
+    permissions: perms.join(', ') || 'none',
+    read: needing('query', describeTables(read)),
+    views: views.length > 0 ? needing('query', views.join(', ')) : undefined,
+    write: needing('execute', describeTables(write)),
+    schema: tables === undefined && has('execute') ? 'read and change' : readSchema,
+    from: addresses.join(', '),
+    deadline: describeTime(user.statement_deadline_ms),
+    'write timeout': describeTime(user.write_timeout_ms),
+    'libSQL reads': user.libsql_read_level,
+    freshness: describeTime(user.libsql_freshness_ms),
+  };
+  const lines = Object.entries(rights)
+    .filter(([, right]) => right !== undefined)
+    .map(([label, right]) => `  ${label.padEnd(15)}${right}`);
+  return [`${username} now has these rights:`, ...lines].join('\n');
+};
+
+const describeTables = (names: readonly string[]): string =>
+  names.includes('*') ? 'every table' : names.join(', ') || 'nothing';
+
+const describeTime = (ms: number | undefined): string | undefined =>
+  ms === undefined ? undefined : `${ms / 1000}s`;

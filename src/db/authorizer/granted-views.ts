@@ -1,0 +1,116 @@
+// Lets a user read a view without a right to its tables (docs/guides/users.md).
+//
+// SQLite names the view through which a statement reads a table, but a common table expression can
+// take that name. So the statement is analyzed once more, on a schema in which each granted view is
+// a *stand-in*: a view with the same columns that reads nothing. Whatever the statement still
+// reaches there, it reaches by itself, and the user's rules must allow.
+//
+// A migration can replace a view, so each version of the schema decides again which grants apply.
+
+import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
+import type { Allowed, AuthorizationResult } from '#protocol/authorization.ts';
+import { foldCase, quoteName } from '#sql/names.ts';
+import type { ParsedStatement } from '#sql/statement-text.ts';
+import { keywordOf, nameOf } from '#sql/tokenizer.ts';
+import { barrierClause, viewShapeOf } from '#sql/view-shape.ts';
+import { SchemaDb } from './schema-database.ts';
+
+/** The grants of one user, for one version of the schema. */
+export class GrantedViews {
+  /** The lower-case names in the user's rules. */
+  readonly names: readonly string[];
+  readonly #withStandIns: SchemaDb;
+  /** The names whose grant applies, and for other views the reason why not. */
+  readonly #granted = new Set<string>();
+  readonly #problems = new Map<string, string>();
+
+  /** @param schemaDb has the real schema */
+  constructor(names: readonly string[], schemaDb: SchemaDb) {
+    this.names = names;
+    const objects = schemaDb.objects().map((object) => {
+      const name = foldCase(object.name);
+      if (object.type !== 'view' || !names.includes(name)) return object;
+      const standIn = standInFor(object, schemaDb);
+      if (typeof standIn === 'string') {
+        this.#problems.set(name, `the view ${object.name} cannot be granted, because ${standIn}`);
+        return object;
+      }
+      this.#granted.add(name);
+      return standIn;
+    });
+    this.#withStandIns = new SchemaDb(objects);
+  }
+
+  /**
+   * Removes from a statement's result the tables that only granted views reach. If the second
+   * analysis fails, the grants do not apply.
+   *
+   * @param real the result on the real schema, which alone decides whether the statement is safe
+   * @param analyze repeats that analysis on another schema
+   */
+  apply(
+    real: Allowed,
+    parsed: ParsedStatement,
+    analyze: (schemaDb: SchemaDb) => AuthorizationResult,
+  ): Allowed {
+    // A statement with `describes` reads no view.
+    if (real.describes !== undefined) return { ...real, views: this.#grantedAmong(real.describes) };
+    const own = analyze(this.#withStandIns);
+    if (own.kind !== 'allowed') return real;
+    const joined = joinedByName(parsed);
+    const joinedTables = real.reads.filter((name) => joined.has(foldCase(name)));
+    const reads = [...new Set([...own.reads, ...joinedTables])];
+    const views = this.#grantedAmong(reads);
+    const [viewProblem] = reads.flatMap((name) => this.#problems.get(foldCase(name)) ?? []);
+    return { ...real, reads, views, ...(viewProblem !== undefined && { viewProblem }) };
+  }
+
+  close(): void {
+    this.#withStandIns.close();
+  }
+
+  #grantedAmong(names: readonly string[]): readonly string[] {
+    return names.map(foldCase).filter((name) => this.#granted.has(name));
+  }
+}
+
+/**
+ * The stand-in, or the reason why the view cannot be granted. A table would not do: it has a rowid,
+ * or else a key that cannot be NULL, for which SQLite would drop parts of the statement unseen.
+ */
+const standInFor = (view: SchemaObject, schemaDb: SchemaDb): SchemaObject | string => {
+  const text = `SELECT * FROM main.${quoteName(view.name)}`;
+  const prepared = schemaDb.prepare(text, () => undefined);
+  if (prepared.kind !== 'prepared') return 'its query is invalid';
+  // Given the number of the view's cursor, highlight() returns any column of its current row.
+  if (schemaDb.explain({ text, explained: false }).some(({ opcode }) => opcode === 'VOpen'))
+    return 'it reads a virtual table or a table-valued function; define it on ordinary tables';
+  const clause = missingClauseOf(view, schemaDb);
+  if (clause !== undefined)
+    return `errors could reveal the rows that it hides; append ${clause} to its definition`;
+  const columns = prepared.columns.map((name) => `NULL AS ${quoteName(name)}`);
+  return {
+    ...view,
+    sql: `CREATE VIEW ${quoteName(view.name)} AS SELECT ${columns.join()} ${barrierClause}`,
+  };
+};
+
+const missingClauseOf = ({ sql }: SchemaObject, schemaDb: SchemaDb): string | undefined => {
+  const shape = viewShapeOf(sql);
+  if (shape.kind === 'open') return shape.lacks;
+  return shape.kind === 'projection' && schemaDb.isView(shape.source) ? barrierClause : undefined;
+};
+
+/**
+ * The names after JOIN, if the statement has USING or NATURAL. Only the bytecode shows a table that
+ * is joined like this, and SQLite omits an unused LEFT JOIN on a unique key. Whether a key counts
+ * as unique depends on the other column's affinity and collation, which a stand-in does not have.
+ */
+const joinedByName = ({ text, tokens }: ParsedStatement): ReadonlySet<string> => {
+  const bare = tokens.filter(({ kind }) => kind !== 'open');
+  const keywords = bare.map((token) => keywordOf(text, token));
+  if (!keywords.includes('USING') && !keywords.includes('NATURAL')) return new Set();
+  const tableAfter = (at: number) =>
+    nameOf(text, bare[at + (bare[at + 2]?.kind === 'dot' ? 3 : 1)]);
+  return new Set(keywords.flatMap((keyword, at) => (keyword === 'JOIN' ? tableAfter(at) : [])));
+};

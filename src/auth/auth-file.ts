@@ -242,6 +242,14 @@ export const diffUsers = (before: Users, after: Users): AuthReload => {
     newPasswords: commonUsers
       .filter(({ user, old }) => !sameCredential(old.credential, user.credential))
       .map(({ user }) => user.name),
+    newRights: commonUsers
+      .filter(({ user, old }) => describeRights(old) !== describeRights(user))
+      .map(({ user }) => user.name),
+    editedTokens: commonUsers.flatMap(({ user, old }) =>
+      old.tokens
+        .filter((token) => currentTokenIds.has(token.id) && !isKept(token, user))
+        .map(({ id }) => id),
+    ),
     granted: [...after.values()].flatMap(({ name, permissions }) => {
       const oldPermissions = new Set(before.get(name)?.permissions);
       return [...permissions]
@@ -258,6 +266,29 @@ export const isLoginRevoked = (login: Login, reload: AuthReload): boolean => {
   if (login.tokenId !== '') return reload.revoked.includes(credentialIdOf(login));
   return login.by === 'password' && reload.newPasswords.includes(name);
 };
+
+/**
+ * Whether the change ends work that was authorized before it. A user's other credentials can come
+ * and go, so that rotating a token fails no request.
+ *
+ * @param credentialId see `credentialIdOf`
+ */
+export const endsWork = (reload: AuthReload, user: string, credentialId: string): boolean => {
+  if (reload.removed.includes(user) || reload.newRights.includes(user)) return true;
+  if (credentialId === '') return reload.newPasswords.includes(user);
+  return reload.revoked.includes(credentialId) || reload.editedTokens.includes(credentialId);
+};
+
+const isKept = (old: FileToken, { tokens }: FileUser): boolean =>
+  tokens.some(
+    ({ digest, permissions, expiresMs }) =>
+      digest === old.digest &&
+      permissions?.join() === old.permissions?.join() &&
+      expiresMs >= old.expiresMs,
+  );
+
+const describeRights = (user: FileUser): string =>
+  describeRules({ ...user, tokens: [], signers: [] });
 
 const tokenIdsOf = (users: Users): readonly string[] =>
   [...users.values()].flatMap(({ tokens, signers }) => [...tokens, ...signers].map(({ id }) => id));

@@ -123,7 +123,8 @@ export interface Login {
 }
 
 /** The ID of the token or signer in the auth file; empty for other credentials. */
-export const credentialIdOf = ({ tokenId }: Login): string => tokenId.replace(/:.*/, '');
+export const credentialIdOf = ({ tokenId }: Pick<Login, 'tokenId'>): string =>
+  tokenId.replace(/:.*/, '');
 
 /** Undefined if `current` does not accept the credential. */
 export const loginOf = (

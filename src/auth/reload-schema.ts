@@ -11,6 +11,10 @@ export const reloadSchema = fields({
   revoked: texts,
   /** Users whose password was changed or removed. */
   newPasswords: texts,
+  /** Users whose permissions, rules or limits differ. New or revoked credentials do not count. */
+  newRights: texts,
+  /** IDs of the tokens that have another secret, other permissions or an earlier expiry. */
+  editedTokens: texts,
   /** New permissions, as `name+permission`. */
   granted: texts,
 });

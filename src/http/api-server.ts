@@ -160,7 +160,7 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
     },
     serveForwarded: (bytes) => forwarded.serve(bytes),
     revokeAccess: (reload) => {
-      bodies.abortUploadsOf(reload.changed);
+      bodies.abortRevoked(reload);
       running.check();
       return connections.closeRevoked(reload);
     },

@@ -9,6 +9,7 @@ import type { AuditEvent } from '#audit/audit-event.ts';
 import type { AuditLog } from '#audit/audit-log.ts';
 import {
   type AuthFileRules,
+  endsWork,
   parseAuthFile,
   restrictAnonymous,
   usersDigest,
@@ -266,7 +267,7 @@ export class NodeUsers {
       { ...reloadEvent(reason, reply), ...(requestId === undefined ? {} : { requestId }) },
     ]);
     if (reply.kind === 'reloaded')
-      node.transactions.rollBackForUsers([...reply.reload.removed, ...reply.reload.changed]);
+      node.transactions.rollBackIf((user, credential) => endsWork(reply.reload, user, credential));
   }
 
   /** The leader compares its users with every member's, and the others with the leader's. */

@@ -25,6 +25,9 @@ export const timeouts = {
 
 const token = Type.String({ maxLength: batonTokenLengthMax });
 
+/** The `credentialIdOf` the caller; empty by default. The transaction ends with that credential. */
+const credential = maybe(name);
+
 /** A step of a transaction that has begun. See `BatonTokens` for `claim`. */
 const continuation = {
   ...caller,
@@ -47,6 +50,7 @@ export const transactionStepSchema = kinds([
   fields({
     ...caller,
     kind: Type.Literal('open'),
+    credential,
     foreignKeys: maybe(flag),
     /**
      * Statements to run as soon as the transaction is open, which saves a round trip while it holds
@@ -69,6 +73,7 @@ export const transactionStepSchema = kinds([
     ...continuation,
     ...statements,
     kind: Type.Literal('run'),
+    credential,
     /**
      * The state of the transaction for which the command was authorized, from `inspect`. The step
      * is refused if another came in between, because that may have changed the schema.

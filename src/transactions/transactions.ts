@@ -79,6 +79,8 @@ type ReplyCallback = (reply: TransactionReply) => void;
 interface OpenTransaction {
   readonly id: string;
   readonly user: string;
+  /** The IDs of the credentials that have opened it or run statements in it. */
+  readonly credentials: Set<string>;
   readonly foreignKeys: boolean | undefined;
   readonly openedMs: number;
   phase: 'awaiting-step' | 'running-step';
@@ -122,7 +124,10 @@ const noSuchTransaction = refused(
   'no such transaction is open at the leader: it was ended, ran out of time, or the leader changed',
 );
 const clientRollback = refused('transaction_ended', 'its client asked for a rollback');
-const userChanged = refused('transaction_ended', 'the permissions of its user changed');
+const userChanged = refused(
+  'transaction_ended',
+  'its credential or the rights of its user changed',
+);
 
 /** Whether the API server has authorized a step for a schema or setting that does not apply. */
 const hasWrongAssumption = (transaction: OpenTransaction, step: StepOf<'run'>): boolean => {
@@ -227,12 +232,14 @@ export class LeaderTransactions {
   }
 
   /**
-   * Rolls back the open transaction if it belongs to one of these users. Call it when their
-   * permissions change, or they could commit statements that they may no longer run.
+   * Rolls back the open transaction if one of its credentials has lost its rights. Call it when the
+   * users change, or statements that may no longer run could still be committed.
    */
-  rollBackForUsers(users: readonly string[]): void {
-    if (this.#open === undefined || !users.includes(this.#open.user)) return;
-    this.#writes.sequencer.rollBackHeld(userChanged);
+  rollBackIf(isRevoked: (user: string, credential: string) => boolean): void {
+    if (this.#open === undefined) return;
+    const { user, credentials } = this.#open;
+    if ([...credentials].some((credential) => isRevoked(user, credential)))
+      this.#writes.sequencer.rollBackHeld(userChanged);
   }
 
   /**
@@ -271,7 +278,7 @@ export class LeaderTransactions {
     // With the index, a later lookup can tell "never committed" from "committed so long ago that
     // the record may be gone". See `transactionStartIndex`.
     const id = `${commitIndex.toString(36)}-${random}`;
-    const { user, foreignKeys } = step;
+    const { user, credential = '', foreignKeys } = step;
     const onOpened = (reply: WriteReply): void => {
       if (reply.kind === 'refused') {
         done(reply);
@@ -281,6 +288,7 @@ export class LeaderTransactions {
       this.#open = {
         id,
         user,
+        credentials: new Set([credential]),
         foreignKeys,
         openedMs,
         phase: 'awaiting-step',
@@ -315,6 +323,7 @@ export class LeaderTransactions {
     transaction.phase = 'running-step';
     transaction.idleMs += performance.now() - transaction.idleSinceMs;
     transaction.revision += 1;
+    transaction.credentials.add(step.credential ?? '');
     transaction.long ||= step.long;
     const request = this.#writes.requestOf({ ...step, long: transaction.long });
     this.#writes.sequencer.runHeld(request, (reply) => {

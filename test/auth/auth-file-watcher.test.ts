@@ -13,7 +13,16 @@ import { createLogger } from '#telemetry/logger.ts';
 
 const reloadedReply: UsersReply = {
   kind: 'reloaded',
-  reload: { added: [], removed: [], changed: [], revoked: [], newPasswords: [], granted: [] },
+  reload: {
+    added: [],
+    removed: [],
+    changed: [],
+    revoked: [],
+    newPasswords: [],
+    newRights: [],
+    editedTokens: [],
+    granted: [],
+  },
   cutOff: 0,
 };
 

@@ -250,6 +250,8 @@ test('a reload reports added, removed and changed users', async (context) => {
     changed: ['root'],
     revoked: [],
     newPasswords: [],
+    newRights: ['root'],
+    editedTokens: [],
     granted: ['root+admin', 'bob+query'],
   });
 });

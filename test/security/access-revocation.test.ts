@@ -200,3 +200,19 @@ test("AZ-08 a queued write ends with its token, and the user's other writes in i
   assert.match(text, /"values":\[\[1\],\[3\]\]/);
   assert.ok(apiServer.audited.some(({ event, user }) => event === 'denied' && user === 'bot'));
 });
+
+test('an upload with a new token survives the end of the old one, also on its connection', async (context) => {
+  const apiServer = await setUp(context, { authFile: fileOf(bot) });
+  const { socket } = await openConnection(context, apiServer, `Bearer ${firstToken.token}`);
+  const body = '["SELECT 1"]';
+  const head = `POST /db/query HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer ${secondToken.token}`;
+  socket.write(`${head}\r\nExpect: 100-continue\r\nContent-Length: ${body.length}\r\n\r\n`);
+  await once(socket, 'data');
+  assert.equal(
+    await reloadUsers(apiServer, fileOf({ ...bot, tokens: [tokenEntry(secondToken)] })),
+    0,
+  );
+  socket.write(body);
+  const [response] = await Promise.race([once(socket, 'data'), once(socket, 'close')]);
+  assert.match(String(response), /^HTTP\/1\.1 200/);
+});

@@ -26,6 +26,8 @@ export interface Connection {
   address: string;
   /** The credentials that have been accepted on this connection. */
   readonly logins: Login[];
+  /** That of its current request, or of the last one. Requests run one at a time. */
+  latestLogin?: Login;
   /** Its certificate was refused, so no further request can succeed. */
   isRefused?: true;
 }
@@ -103,6 +105,7 @@ export class ConnectionTable {
 
   /** Records accepted credentials. Returns whether they are new on this connection. */
   recordLogin(connection: Connection, login: Login): boolean {
+    connection.latestLogin = login;
     if (connection.logins.some((known) => isSameLogin(known, login))) return false;
     connection.logins.push(login);
     this.lastLoginMs = performance.now();
@@ -119,10 +122,13 @@ export class ConnectionTable {
     return connection.isRefused ?? connection.logins.length >= loginsPerConnectionMax;
   }
 
-  /** Closes the connections that have used a revoked credential, and returns their number. */
+  /**
+   * Closes the connections whose latest credential was revoked, and returns their number. Earlier
+   * ones do not count: a client keeps its connections when it changes to a new token.
+   */
   closeRevoked(reload: AuthReload): number {
-    const revoked = this.#all().filter(({ logins }) =>
-      logins.some((login) => isLoginRevoked(login, reload)),
+    const revoked = this.#all().filter(
+      ({ latestLogin }) => latestLogin !== undefined && isLoginRevoked(latestLogin, reload),
     );
     for (const { socket } of revoked) socket.destroy();
     return revoked.length;

@@ -4,6 +4,8 @@
 import { isAscii } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
 import type { FastifyContentTypeParser, FastifyInstance, FastifyRequest } from 'fastify';
+import { type AuthReload, endsWork } from '#auth/auth-file.ts';
+import { credentialIdOf, type Login } from '#auth/principal.ts';
 import { CodedError } from '#errors.ts';
 import {
   bodyBytesPerSecondMin,
@@ -54,7 +56,7 @@ export const registerBodyParser = (app: FastifyInstance): void => {
 };
 
 interface Upload {
-  readonly user: string;
+  readonly login: Login | undefined;
   readonly startedMs: number;
   /** The socket's `bytesRead` at `startedMs`. */
   readonly startBytes: number;
@@ -113,10 +115,11 @@ export class RequestBodies {
     if (this.#uploads.size > 0) this.#uploads.delete(raw);
   }
 
-  /** Aborts the uploads of users whose permissions have changed since they were authorized. */
-  abortUploadsOf(users: readonly string[]): void {
-    for (const [message, { user }] of this.#uploads) {
-      if (!message.complete && users.includes(user)) message.socket.destroy();
+  /** Aborts the uploads whose credential or rights have changed since they were authorized. */
+  abortRevoked(reload: AuthReload): void {
+    for (const [message, { login }] of this.#uploads) {
+      if (message.complete || login === undefined) continue;
+      if (endsWork(reload, login.principal.name, credentialIdOf(login))) message.socket.destroy();
     }
   }
 
@@ -131,8 +134,8 @@ export class RequestBodies {
     return checkCharset(request, body);
   }
 
-  #watch({ raw, state: { user } }: FastifyRequest): void {
-    this.#uploads.set(raw, { user, startedMs: this.#nowMs(), startBytes: raw.socket.bytesRead });
+  #watch({ raw, state: { login } }: FastifyRequest): void {
+    this.#uploads.set(raw, { login, startedMs: this.#nowMs(), startBytes: raw.socket.bytesRead });
   }
 
   #closeSlowUploads(now: number): void {

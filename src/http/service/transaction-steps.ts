@@ -1,6 +1,7 @@
 // The API server's part of an interactive transaction, on the leader. Statements are authorized
 // against the schema as the transaction has changed it, then run by the node that holds it.
 
+import { credentialIdOf } from '#auth/principal.ts';
 import { CodedError } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
 import { proposeDeadlineMs } from '#http/limits.ts';
@@ -46,8 +47,7 @@ export const runTransactionStep = async (
   running: RunningRequest,
 ): Promise<DataResult> => {
   const { backend, authorizer, stepsInProgress } = services;
-  if (!hasSql(running))
-    return resultOfStep(await transact(backend, running, actionOf(running.request)));
+  if (!hasSql(running)) return resultOfStep(await transact(backend, running, actionOf(running)));
   const { kind, transactionId } = running.request;
   if (kind === 'transaction-open') return openAndRun(services, running);
   if (kind === 'describe' && transactionId === undefined) return describe(authorizer, running, {});
@@ -88,7 +88,7 @@ const refuseParallelStep = async (
 const openAndRun = async (services: StepServices, running: RunningSql): Promise<DataResult> => {
   const sql = await authorizeForCommittedSchema(services.authorizer, running);
   const reply = await (sql === undefined
-    ? transact(services.backend, running, actionOf(running.request))
+    ? transact(services.backend, running, actionOf(running))
     : run(services, running, sql));
   const opened = resultOfStep(reply);
   if (reply.kind !== 'opened' || reply.first === undefined) return opened;
@@ -147,10 +147,19 @@ const run = async (
     render: options.render,
     ...timeoutsOf(running, sql, running.checkAccess()),
   };
+  const credential = credentialIdOf(caller);
   const action: TransactionAction =
     request.kind === 'transaction-open'
-      ? { kind: 'open', foreignKeys, first: statements }
-      : { kind: 'run', id: continuedId(request), claim, revision, foreignKeys, ...statements };
+      ? { kind: 'open', credential, foreignKeys, first: statements }
+      : {
+          kind: 'run',
+          id: continuedId(request),
+          credential,
+          claim,
+          revision,
+          foreignKeys,
+          ...statements,
+        };
   const startedMs = running.elapsedMs;
   try {
     const reply = await transact(backend, running, action);
@@ -198,9 +207,10 @@ const connectionOf = (
   return { prefix, foreignKeys };
 };
 
-const actionOf = (request: DataRequest): TransactionAction => {
+const actionOf = ({ request, caller }: RunningRequest): TransactionAction => {
   const { kind } = request;
-  if (kind === 'transaction-open') return { kind: 'open', foreignKeys: request.foreignKeys };
+  if (kind === 'transaction-open')
+    return { kind: 'open', credential: credentialIdOf(caller), foreignKeys: request.foreignKeys };
   if (kind === 'stream-save') return request;
   if (kind === 'stream-resume') return { kind, baton: request.baton, state: '' };
   const id = continuedId(request);

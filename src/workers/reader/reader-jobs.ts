@@ -68,6 +68,8 @@ export interface PooledReader {
   user: PoolUser;
   /** If so, a crash or its use of memory may not be the fault of the running job. */
   hasServedSeveralUsers: boolean;
+  /** It has run queries, and not only authorized statements or fetched changes. */
+  hasRead: boolean;
   /** The user whose snapshots it holds. */
   holder: PoolUser | undefined;
 }

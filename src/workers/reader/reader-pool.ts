@@ -574,6 +574,7 @@ export class ReaderPool {
       readySinceMs: undefined,
       user,
       hasServedSeveralUsers: false,
+      hasRead: false,
       holder: undefined,
     };
     this.#scheduler.add(reader);

@@ -10,6 +10,8 @@
 //   one reader to the others, whose jobs would otherwise get stuck again and again.
 // - A user *occupies* the readers that have the user's jobs or snapshots, and may occupy only a
 //   share of the pool. A reader with snapshots serves only their user; see read-snapshots.ts.
+// - The most recently used reader does not exit for being idle, so that a quiet application does
+//   not wait for a start. It makes room like any other.
 // - When memory allows no further reader, the one that has been idle longest makes room.
 
 import { LRUCache } from 'lru-cache';
@@ -101,6 +103,7 @@ export class ReaderScheduler {
     reader.sentTicks.push(this.tick);
     reader.backlogMs += job.user.expectedMs;
     reader.hasServedSeveralUsers ||= reader.user !== job.user;
+    reader.hasRead ||= job.kind === 'read';
     reader.user = job.user;
   }
 
@@ -187,7 +190,13 @@ export class ReaderScheduler {
   isUnused(reader: PooledReader, now: number): boolean {
     if (!this.#isIdle(reader)) return false;
     const isOldest = this.#readersWith(reader)[0] === reader;
-    return now - reader.sinceMs > (isOldest ? oldestIdleMs : idleMs);
+    return now - reader.sinceMs > (isOldest ? oldestIdleMs : idleMs) && reader !== this.#kept;
+  }
+
+  /** Queries count first: every one needs a reader, whereas authorizations are cached. */
+  get #kept(): PooledReader | undefined {
+    const byUse = [...this.readers].sort(leastRecentlyUsedFirst);
+    return byUse.findLast(({ hasRead }) => hasRead) ?? byUse.at(-1);
   }
 
   /** The idle readers that must exit for a load or backup to fit, least recently used first. */

@@ -496,7 +496,7 @@ test('a closed pool refuses waiting and new reads', async (t) => {
   assert.equal(rowsOf(await query(pool, 'ada', 'SELECT 1')), 'queue_full');
 });
 
-test('idle readers exit, and the next start does not count against a deadline', async (t) => {
+test('idle readers exit but for the last one that read, and the next start does not count against a deadline', async (t) => {
   let skippedMs = 0;
   const pool = openPool(t, 2, () => performance.now() + skippedMs);
   const slow = query(pool, 'eve', endless, timeoutMs, 'slow');
@@ -504,10 +504,13 @@ test('idle readers exit, and the next start does not count against a deadline', 
   assert.equal(pool.pids().length, 2);
   cancel('slow');
   await slow;
-  while (pool.pids().length > 0) {
-    skippedMs += 10_000;
-    await new Promise((resolve) => setTimeout(resolve, 10));
-  }
+  await query(pool, 'ada', 'SELECT 1');
+  const kept = pool.pids().slice(-1);
+  await pool.authorize({ user: 'dan', requestId: 'r' }, { texts: ['SELECT 1'] }, timeoutMs);
+  skippedMs += 120_000;
+  await eventually('the others have exited', async () => pool.pids().length <= 1);
+  assert.equal(rowsOf(await query(pool, 'ada', 'SELECT 1')), selectOneResult);
+  assert.deepEqual(pool.pids(), kept, 'the read started no process');
   const next = query(pool, 'carol', 'SELECT 1');
   skippedMs += 2 * timeoutMs;
   assert.equal(rowsOf(await next), selectOneResult);

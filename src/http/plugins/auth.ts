@@ -91,9 +91,8 @@ const permissionsOf = ({ state }: FastifyRequest) => {
   return state.config.permissions;
 };
 
-/** Valid credentials never get less than none do. */
 const requiredPermissionsOf = (request: FastifyRequest) =>
-  request.state.config.anonymous === true ? [] : permissionsOf(request);
+  request.state.config.permissionsOptional === true ? [] : permissionsOf(request);
 
 export class Authenticator {
   readonly #options: AuthOptions;

@@ -38,8 +38,10 @@ declare module 'fastify' {
   interface FastifyContextConfig {
     /** The user needs all of these; an empty list admits any user. Every route must declare it. */
     readonly permissions?: readonly Permission[];
-    /** Requests without credentials, or without the permissions, are served too. */
+    /** Requests without credentials are served too. */
     readonly anonymous?: boolean;
+    /** Users without the permissions are served too, and the handler shows them less. */
+    readonly permissionsOptional?: boolean;
     /** The route can change data or the cluster, so its errors report `applied`. */
     readonly mutates?: boolean;
     /** The handler reads `request.raw` itself, and the body size limit does not apply. */

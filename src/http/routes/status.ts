@@ -41,7 +41,7 @@ export const statusRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: ['GET', 'HEAD', 'OPTIONS'],
     url: '/readyz',
-    config: { permissions: ['ready'], anonymous: true },
+    config: { permissions: ['ready'], anonymous: true, permissionsOptional: true },
     schema: {
       summary: 'Reports whether this node is ready. The details need the permission ready.',
       querystring: querySchema('leader', 'noleader', 'sync', 'linger', 'timeout'),

@@ -46,8 +46,8 @@ const requiredByPath: Readonly<Record<string, readonly Permission[]>> = {
   '/queries/:id': ['kill'],
   '/': [],
   '/console': [],
-  '/console/': [],
-  '/console/:id': [],
+  '/console/': ['ui'],
+  '/console/:id': ['ui'],
 };
 
 /** The responses of anonymous routes. */

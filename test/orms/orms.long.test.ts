@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { clients, install } from './install.ts';
 
 const example = join(import.meta.dirname, '../../docs/examples/drizzle');
@@ -52,6 +52,22 @@ for (const name of ['libsql', 'drizzle', 'kysely', 'prisma']) {
     await node(clients, `${name}.mjs`);
   });
 }
+
+test('each ORM does the same as a user with a list of tables, after another user has migrated', async () => {
+  const tables = ['item', 'pet', 'Book', 'Author'];
+  const migrated = [...tables, 'kysely_migration', 'kysely_migration_lock'];
+  await cluster.execute(
+    0,
+    migrated.map((name) => `DROP TABLE IF EXISTS ${name}`),
+  );
+  const user = (line: string) =>
+    stockade(['user', ...line.split(' '), '--data', cluster.directory]);
+  const rules = `--read ${tables.join()} --write ${tables.join()}`;
+  await user(`add clerk --no-password --perms query,execute,transaction ${rules}`);
+  const restricted = { ...env, RESTRICTED_TOKEN: (await user('token add clerk')).stdout.trim() };
+  for (const name of ['drizzle', 'kysely', 'prisma'])
+    await run(process.execPath, [`${name}.mjs`], { cwd: clients, env: restricted, timeout });
+});
 
 test('vector functions agree with libSQL on a local file', async () => {
   await node(clients, 'vectors.mjs');

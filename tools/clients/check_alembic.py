@@ -1,4 +1,5 @@
 """Checks Alembic with sqlalchemy-libsql against a node. Arguments: HOST:PORT TOKEN."""
+import os
 import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -6,10 +7,14 @@ from tempfile import TemporaryDirectory
 import sqlalchemy as sa
 from alembic import command
 from alembic.config import Config
+from sqlalchemy.orm import Session, declarative_base
 
-engine = sa.create_engine(
-    f"sqlite+libsql://{sys.argv[1]}?secure=true", connect_args={"auth_token": sys.argv[2]}
-)
+
+def engine_for(token):
+    return sa.create_engine(f"sqlite+libsql://{sys.argv[1]}?secure=true", connect_args={"auth_token": token})
+
+
+engine = engine_for(sys.argv[2])
 
 ENVIRONMENT = """
 from alembic import context
@@ -71,4 +76,21 @@ with TemporaryDirectory() as name:
     assert state() == ("r0", 2, True), state()
     upgrade(Path(name), CREATE, ADVICE + REBUILD)
     assert state() == ("r1", 2, False), state()
+
+
+# Users with a list of tables. Reflection needs --schema, and nothing else does.
+class Author(declarative_base()):
+    __table__ = sa.Table("author", sa.MetaData(), autoload_with=engine_for(os.environ["INSPECTOR_TOKEN"]))
+
+
+clerk = engine_for(os.environ["CLERK_TOKEN"])
+assert sa.inspect(clerk).has_table("author")
+with Session(clerk) as session:
+    session.add(Author(name="Bob"))
+    session.get(Author, 1).name = "Eve"
+    session.commit()
+    session.delete(session.get(Author, 1))
+    session.flush()
+    session.rollback()
+    assert session.scalars(sa.select(Author.name).order_by(Author.id)).all() == ["Eve", "Bob"]
 print("alembic: all checks passed")

@@ -1,5 +1,6 @@
 """sqlalchemy-rqlite, unchanged, against a follower: argv has host, port, user and password."""
 
+import os
 import sys
 
 from sqlalchemy import BigInteger, Column, Integer, LargeBinary, MetaData, String, Table
@@ -62,6 +63,14 @@ with engine.connect() as connection:
     connection.execute(insert(people).values(name="stays"))
     connection.rollback()
     assert connection.execute(select(func.count()).select_from(people)).scalar() == 4
+
+# A user with a list of tables.
+clerk = url.set(username="clerk", password=os.environ["CLERK_PASSWORD"])
+with create_engine(clerk, connect_args={"scheme": "https"}).begin() as connection:
+    connection.execute(insert(people), [{"name": "x"}, {"name": "y"}])
+    assert connection.execute(update(people).where(people.c.name == "x").values(large=1)).rowcount == 1
+    assert connection.execute(delete(people).where(people.c.name == "y")).rowcount == 1
+    assert connection.execute(select(func.count()).select_from(people)).scalar() == 5
 
 wrong = URL.create("rqlite+pyrqlite", username=user, password="wrong", host=host, port=int(port))
 try:

@@ -3,7 +3,7 @@
 // toolchain is missing, and fails if its node does not remain a follower.
 //
 //   node tools/clients/run.mjs [FIRST-PORT [CLIENT...]]
-import { spawn, spawnSync } from 'node:child_process';
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { get } from 'node:https';
@@ -56,7 +56,34 @@ await new Promise((resolve, reject) => {
 const cluster = JSON.parse(readFileSync(join(directory, 'cluster/cluster.json'), 'utf8'));
 const token = readFileSync(join(directory, 'cluster/application.token'), 'utf8').trim();
 const password = readFileSync(cluster.admin.passwordFile, 'utf8').trim();
-const env = { ...process.env, SSL_CERT_FILE: cluster.ca, NODE_EXTRA_CA_CERTS: cluster.ca };
+
+/**
+ * Runs `stockade user`, and returns the secret that it prints.
+ *
+ * @param {string} line
+ */
+const user = (line) => {
+  const args = ['user', ...line.split(' '), '--data', join(directory, 'cluster')];
+  return String(
+    execFileSync(node, [join(root, 'src/cli/main.ts'), ...args], { stdio: 'pipe' }),
+  ).trim();
+};
+
+// After its migrations, each ORM also runs as a user that has only these tables.
+const tables = `alchemy_people author book owners pets django_content_type auth_user auth_group
+  auth_permission auth_group_permissions auth_user_groups auth_user_user_permissions`
+  .split(/\s+/)
+  .join();
+const rights = `--perms query,execute,transaction --read ${tables} --write ${tables}`;
+user(`add inspector --no-password ${rights} --schema`);
+const env = {
+  ...process.env,
+  SSL_CERT_FILE: cluster.ca,
+  NODE_EXTRA_CA_CERTS: cluster.ca,
+  CLERK_PASSWORD: user(`add clerk --generate ${rights}`),
+  CLERK_TOKEN: user('token add clerk'),
+  INSPECTOR_TOKEN: user('token add inspector'),
+};
 /** @type {Record<string, string>} */
 const outcomes = {};
 

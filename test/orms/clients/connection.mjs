@@ -25,6 +25,12 @@ export const connection = {
   fetch: balancedFetch,
 };
 
+/** For reads, writes and transactions. This user may be one that cannot migrate. */
+export const application = {
+  ...connection,
+  authToken: process.env.RESTRICTED_TOKEN ?? connection.authToken,
+};
+
 /** Too large for a double to hold exactly, but valid as a rowid. */
 export const largeInteger = 2n ** 62n + 1n;
 export const bytes = Uint8Array.of(0, 255, 1, 254);

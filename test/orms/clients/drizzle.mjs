@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { TransactionRollbackError } from 'drizzle-orm';
 import { drizzle } from 'drizzle-orm/libsql';
 import { blob, integer, sqliteTable } from 'drizzle-orm/sqlite-core';
-import { bytes, connection, largeInteger } from './connection.mjs';
+import { application, bytes, connection, largeInteger } from './connection.mjs';
 
-const db = drizzle({ connection: { ...connection, intMode: 'bigint' } });
+const db = drizzle({ connection: { ...application, intMode: 'bigint' } });
 const item = sqliteTable('item', { id: integer().primaryKey(), data: blob({ mode: 'buffer' }) });
-await db.run('CREATE TABLE item(id INTEGER PRIMARY KEY, data BLOB)');
+await drizzle({ connection }).run('CREATE TABLE item(id INTEGER PRIMARY KEY, data BLOB)');
 
 const row = { id: largeInteger, data: Buffer.from(bytes) };
 assert.deepEqual(

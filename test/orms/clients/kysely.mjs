@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { LibsqlDialect } from '@libsql/kysely-libsql';
 import { Kysely, sql } from 'kysely';
 import { Migrator } from 'kysely/migration';
-import { bytes, connection, largeInteger } from './connection.mjs';
+import { application, bytes, connection, largeInteger } from './connection.mjs';
 
-const db = new Kysely({ dialect: new LibsqlDialect({ ...connection, intMode: 'bigint' }) });
+const db = new Kysely({ dialect: new LibsqlDialect({ ...application, intMode: 'bigint' }) });
 const up = ({ schema }) =>
   schema
     .createTable('pet')
@@ -13,7 +13,8 @@ const up = ({ schema }) =>
     .addColumn('data', 'blob')
     .execute();
 const provider = { getMigrations: async () => ({ pets: { up } }) };
-assert.ifError((await new Migrator({ db, provider }).migrateToLatest()).error);
+const owner = new Kysely({ dialect: new LibsqlDialect({ ...connection, intMode: 'bigint' }) });
+assert.ifError((await new Migrator({ db: owner, provider }).migrateToLatest()).error);
 
 const add = (to, id) => to.insertInto('pet').values({ id, data: bytes }).executeTakeFirst();
 assert.equal((await add(db, largeInteger)).insertId, largeInteger);
@@ -36,4 +37,4 @@ assert.deepEqual(
     [largeInteger, bytes],
   ],
 );
-await db.destroy();
+await Promise.all([db.destroy(), owner.destroy()]);

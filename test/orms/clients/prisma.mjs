@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { createClient } from '@libsql/client';
 import { PrismaLibSql } from '@prisma/adapter-libsql';
 import { PrismaClient } from '@prisma/client';
-import { bytes, connection, largeInteger } from './connection.mjs';
+import { application, bytes, connection, largeInteger } from './connection.mjs';
 
 const authorColumns = `id INTEGER NOT NULL PRIMARY KEY AUTOINCREMENT, name TEXT NOT NULL UNIQUE,
   big BIGINT, data BLOB, active BOOLEAN NOT NULL DEFAULT true,
@@ -15,7 +15,7 @@ await migrations.executeMultiple(`CREATE TABLE Author(${authorColumns});
 
 const transactionOptions = { maxWait: 60_000, timeout: 60_000 };
 const db = new PrismaClient({
-  adapter: new PrismaLibSql({ ...connection, intMode: 'bigint' }),
+  adapter: new PrismaLibSql({ ...application, intMode: 'bigint' }),
   transactionOptions,
 });
 const ada = { name: 'a', big: largeInteger, data: bytes, active: false, created: new Date(1e12) };

@@ -108,7 +108,17 @@ test('user add hashes the password from standard input and keeps the file privat
   assert.deepEqual(perms, ['query', 'execute']);
   assert.equal(statSync(file).mode & 0o777, 0o600);
   assert.equal(parseAuthFile(text(), defaultRules).size, 2);
-  assert.equal(added.stdout + added.stderr, `added app to ${file}\n`);
+  assert.equal(
+    added.stdout + added.stderr,
+    `added app to ${file}
+app now has these rights:
+  permissions    query, execute
+  read           every table
+  write          every table
+  schema         read and change
+  from           anywhere
+`,
+  );
 });
 
 test('a missing auth file is created only when adding an administrator', async (context) => {
@@ -235,7 +245,7 @@ test('rules can be set, changed and cleared, and invalid ones are refused', asyn
   assert.equal((await user('add app --no-password --perms query --read orders,customers')).code, 0);
   assert.match(
     (await user('list')).stdout,
-    /^app +query +none +0 +anywhere +orders,customers +-$/m,
+    /^app +query +none +0 +anywhere +orders,customers +- +-$/m,
   );
   assert.equal((await user('rules app --write orders --allow-from 10.0.0.0/8,::1')).code, 0);
   assert.match(

@@ -109,9 +109,9 @@ const findMismatches = async (
           ...credentials,
         });
         await rollBackBegun(apiServer, route.path, response, credentials);
-        const isAllowed = route.permissions.every(
-          (needed) => needed === permission || permission === 'all',
-        );
+        const isAllowed =
+          route.path === '/readyz' ||
+          route.permissions.every((needed) => needed === permission || permission === 'all');
         const denied = [401, 403].includes(response.status) ? response.status : 0;
         const expected = isValid ? (isAllowed ? 0 : 403) : 401;
         if (denied !== expected) {

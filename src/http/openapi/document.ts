@@ -49,7 +49,7 @@ const describeRoute: SwaggerTransform = ({ schema, url, route }) => {
   }
   const security = ['basic', 'token', 'certificate'].map((scheme) => ({ [scheme]: permissions }));
   const description =
-    permissions.length === 0
+    permissions.length === 0 || config.permissionsOptional === true
       ? 'For any user.'
       : `Needs the permission ${permissions.join(' and ')}.`;
   return {

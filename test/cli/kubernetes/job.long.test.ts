@@ -145,8 +145,10 @@ test('a dropped user may do nothing, and a rollback makes its token work again',
     updateUsers({ ...release, users }, secrets, 'CA', Date.now() + days * dayMs);
   const findApp = () =>
     parseUsers(secrets.text('db-auth', 'auth.json')).find(({ username }) => username === 'app');
-  const users = { app: { perms: ['query'], tables: { read: ['item'], write: [] } } };
+  const tables = { read: ['item'], write: [], views: ['totals'], schema: true };
+  const users = { app: { perms: ['query'], tables } };
   await run(users);
+  assert.deepEqual(findApp()?.tables, tables);
   const first = new MemorySecrets(secrets);
   await run({});
   assert.deepEqual(findApp()?.perms, []);

@@ -36,18 +36,41 @@ type Owner struct {
 	Pets []Pet `gorm:"constraint:OnDelete:CASCADE"`
 }
 
-func main() {
-	dsn := os.Args[1] + "?authToken=" + os.Args[2]
+func open(token string) *gorm.DB {
+	dsn := os.Args[1] + "?authToken=" + token
 	dialect := sqlite.New(sqlite.Config{DriverName: "libsql", DSN: dsn})
 	db, err := gorm.Open(dialect, &gorm.Config{Logger: logger.Discard})
 	check(err)
+	return db
+}
+
+// As users with a list of tables. Only inspecting the database needs --schema.
+func checkRestricted() {
+	db := open(os.Getenv("CLERK_TOKEN"))
+	owner := Owner{Name: "Bob", Pets: []Pet{{}}}
+	check(db.Create(&owner).Error)
+	check(db.Model(&owner).Update("name", "Eve").Error)
+	err := db.Transaction(func(tx *gorm.DB) error {
+		check(tx.Delete(&owner).Error)
+		return errors.New("undo")
+	})
+	var found Owner
+	check(db.Preload("Pets").First(&found, owner.ID).Error)
+	expect(err != nil && found.Name == "Eve" && len(found.Pets) == 1, "restricted", found)
+	_, err = db.Migrator().GetTables()
+	expect(err != nil && strings.Contains(err.Error(), "--schema"), "advice", err)
+	expect(open(os.Getenv("INSPECTOR_TOKEN")).Migrator().HasTable(&Owner{}), "HasTable")
+}
+
+func main() {
+	db := open(os.Args[2])
 	pets := func() (count int64) {
 		check(db.Model(&Pet{}).Count(&count).Error)
 		return count
 	}
 	check(db.AutoMigrate(&Owner{}, &Pet{}))
 	check(db.Create(&Owner{Name: "Ada", Pets: []Pet{{}, {}}}).Error)
-	err = db.Transaction(func(tx *gorm.DB) error {
+	err := db.Transaction(func(tx *gorm.DB) error {
 		check(tx.Delete(&Owner{ID: 1}).Error)
 		return errors.New("undo")
 	})
@@ -75,5 +98,6 @@ func main() {
 
 	check(db.Delete(&Owner{ID: 1}).Error)
 	expect(pets() == 0, "cascade")
+	checkRestricted()
 	fmt.Println("gorm: all checks passed")
 }

@@ -54,7 +54,7 @@ export const checkAuthority = (
       !readPublicText(peer.ca, files).includes(authority.certificate('peer').trim());
     return isForeign
       ? [checkLine(what, 'wrong', `this node does not trust the peer CA in ${ca.directory}`, hint)]
-      : [checkLine(what, 'ok', `the keys in ${ca.directory} can be read`)];
+      : [checkLine(what, 'ok', `this node has the CA keys, in ${ca.directory}`)];
   } catch (error) {
     const { code, message, details } = toCodedError(error);
     return [checkLine(what, 'wrong', message, code === 'file_permissions' ? details.hint : hint)];

@@ -206,11 +206,14 @@ export const checkNode = async (options: CheckOptions): Promise<CheckReport> => 
     ...(peer?.value === undefined ? [] : peerExpiries(peer.value)),
     ...(https.value === undefined ? [] : httpsExpiries(https.value)),
   ];
-  const keys = runCheck(
+  const strayKeys = runCheck(
     'CA keys',
     () => refuseAuthorityKeys(config, files),
     () => 'none beside the certificates of this node',
   );
+  // With `ca.directory`, that setting's line says whether this node has the keys.
+  const keys =
+    config.ca.directory !== undefined && strayKeys.line.state === 'ok' ? [] : [strayKeys];
   const variables = runCheck(
     'environment',
     () => requireSafeEnvironment(environment),
@@ -238,7 +241,7 @@ export const checkNode = async (options: CheckOptions): Promise<CheckReport> => 
       https.line,
       ...(https.value === undefined ? [] : [checkAdvertisedHost(config, https.value.certificate)]),
       ...expiries.map((expiry) => checkExpiry(expiry, nowMs)),
-      ...[keys, auth, variables, ...extensions].map(({ line }) => line),
+      ...[...keys, auth, variables, ...extensions].map(({ line }) => line),
       ...checkAuthority(config, files),
       ...(await checkBackupStore(config.backup.auto, running?.safety, files)),
       ...(await checkRestoreSource(config.restore.auto, identity?.hasLog === true, files)),

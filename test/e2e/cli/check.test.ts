@@ -56,13 +56,13 @@ after(() => rmSync(root, { recursive: true, force: true }));
 test('a valid node passes every check with a strict posture and exit code 0', async () => {
   const { code, stdout } = await check();
   assert.equal(code, 0, stdout);
-  assert.doesNotMatch(stdout, /WRONG|SOON|LOOSENED/);
+  assert.doesNotMatch(stdout, /WRONG|SOON|LOOSENED|CA keys +none/);
   for (const line of [
     /^ok +settings /m,
     /^ok +data directory +node n1 of cluster [0-9a-f]{32}$/m,
     /^ok +peer certificate +chain, dates, name, purposes and key are valid/m,
     /^ok +certificate expiry +certificate peer expires in \d+(\.\d)? days$/m,
-    /^ok +CA keys +none beside the certificates of this node$/m,
+    /^ok +ca\.directory +this node has the CA keys, in /m,
     /^ok +auth file +1 users/m,
     /^ok +peer\.listen +127\.0\.0\.1:\d+ is free$/m,
     /^strict +peer port +127\.0\.0\.1:\d+, this machine only: TLS 1\.3 with a certificate of the peer CA required$/m,

@@ -116,6 +116,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: '@commander-js/', only: ['command-line/', 'cli/', 'certs-tool/'] },
   { module: 'fast-json-stringify', only: ['http/'] },
   { module: 'koffi', only: ['io/system-call.ts'] },
+  { module: 'string-width', only: ['cli/shell/'] },
   { module: 'csv-parse', only: ['cli/shell/'] },
   { module: 'pino', only: ['telemetry/'] },
   { module: 'msgpackr/pack', only: ['ipc/message-codec.ts'] },

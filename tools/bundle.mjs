@@ -39,7 +39,10 @@ const programs = sources.filter(isProgram);
 const { version, dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 
 /** Only the used parts of these are bundled. All of them would cost a process 4, 3 and 20 MiB. */
-const bundled = ['msgpackr', 'protobufjs', 'typebox'];
+const large = ['msgpackr', 'protobufjs', 'typebox'];
+/** esbuild's CommonJS output cannot import the default export of an external ES module. */
+const withDefaultExport = ['string-width'];
+const bundled = [...large, ...withDefaultExport];
 const external = Object.keys(dependencies).filter((name) => !bundled.includes(name));
 
 /**

@@ -250,10 +250,10 @@ test('rules can be set, changed and cleared, and invalid ones are refused', asyn
   assert.equal((await user('rules app --write orders --allow-from 10.0.0.0/8,::1')).code, 0);
   assert.match(
     (await user('list')).stdout,
-    /^app +query +none +0 +10\.0\.0\.0\/8,::1 +orders,customers +orders$/m,
+    /^app +query +none +0 +10\.0\.0\.0\/8,::1 +orders,customers +orders +-$/m,
   );
   assert.equal((await user('rules app --all-tables --allow-from=')).code, 0);
-  assert.match((await user('list')).stdout, /^app +query +none +0 +anywhere +\* +\*$/m);
+  assert.match((await user('list')).stdout, /^app +query +none +0 +anywhere +\* +\* +-$/m);
   assert.equal((await user('rules app --deadline 5s')).code, 0);
   assert.match(text(), /"statement_deadline_ms": 5000/);
   assert.equal((await user('rules app --deadline=')).code, 0);

@@ -1,5 +1,6 @@
 // The shell's dot commands. `.help` and tab completion are generated from the tables below.
 
+import stringWidth from 'string-width';
 import { workTimeoutMs } from '#cli/client/api-client.ts';
 import { reap, takeSnapshot } from '#cli/client/maintenance-commands.ts';
 import { loadFile, saveBackup } from '#cli/client/transfer.ts';
@@ -10,8 +11,9 @@ import { quoteString } from '#sql/names.ts';
 import { scriptStatementOf } from '#sql/split-sql.ts';
 import { formatTable } from '#text/table.ts';
 import { levels } from './connection.ts';
+import { modes, setMode } from './format.ts';
 import { importCsv } from './import-csv.ts';
-import { modes, setMode } from './render.ts';
+import { alignLeft } from './render.ts';
 import type { RunDotCommand, ShellSession } from './session.ts';
 
 type Run = (session: ShellSession, ...args: readonly string[]) => unknown;
@@ -76,12 +78,12 @@ const listNames =
   async (session, pattern = '%') => {
     const condition = `${where} AND tbl_name LIKE ${quoteString(pattern)} ORDER BY name`;
     const names = await fromSchema(session, 'name', condition);
-    const width = names.reduce((max, name) => Math.max(max, name.length), 0);
+    const width = names.reduce((max, name) => Math.max(max, stringWidth(name)), 0);
     const namesPerLine = Math.max(1, Math.floor(80 / (width + 2)));
     const height = Math.ceil(names.length / namesPerLine);
     for (let line = 0; line < height; line++) {
       const shown = names.filter((_, at) => at % height === line);
-      await session.write(`${shown.map((name) => name.padEnd(width)).join('  ')}\n`);
+      await session.write(`${shown.map((name) => alignLeft(name, width)).join('  ')}\n`);
     }
   };
 

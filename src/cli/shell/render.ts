@@ -1,54 +1,12 @@
 // Formats result rows, in the output modes of sqlite3.
 import { isUtf8 } from 'node:buffer';
+import stringWidth from 'string-width';
 import type { SqlValue } from '#db/sqlite/connection.ts';
 import { encodeValue } from '#db/sqlite/results.ts';
 import { quoteName, quoteString } from '#sql/names.ts';
 import { escapeForTerminal } from '#text/escape.ts';
+import type { Format } from './format.ts';
 import type { RowsResult } from './results.ts';
-
-/** The order matters: `.mode` takes the first one that begins with its argument. */
-export const modes = [
-  'line',
-  'column',
-  'list',
-  'csv',
-  'tabs',
-  'insert',
-  'quote',
-  'markdown',
-  'table',
-  'box',
-  'json',
-] as const;
-export type Mode = (typeof modes)[number];
-
-/** The settings that dot commands change. Those that are absent have sqlite3's default. */
-export interface Format {
-  /**
-   * `sqlite3` gives the bytes of that program. `stockade` keeps all digits of a real, shows a BLOB
-   * in hexadecimal, prints a result that has no rows, and has the JSON values of the HTTP API.
-   */
-  readonly style: 'sqlite3' | 'stockade';
-  mode: Mode;
-  headers?: boolean;
-  nullValue?: string;
-  separator?: string;
-  rowSeparator?: string;
-  /** For each column: 0 fits the content, and a negative width aligns right. */
-  widths?: readonly number[];
-  /** The table of the mode `insert`. */
-  table?: string;
-}
-
-/** Changes the mode, and the settings that sqlite3 changes with it. */
-export const setMode = (format: Format, mode: Mode): void => {
-  format.mode = mode;
-  if (mode === 'csv' || mode === 'quote') format.separator = ',';
-  if (mode === 'list' || mode === 'tabs') format.separator = mode === 'list' ? '|' : '\t';
-  if (mode === 'csv') format.rowSeparator = '\r\n';
-  if (['list', 'quote', 'line', 'column'].includes(mode)) format.rowSeparator = '\n';
-  if (mode === 'column') format.headers ??= true;
-};
 
 /** The rows of one statement as text. Modes that are meant for people escape control characters. */
 export const formatRows = (result: RowsResult, format: Format): string => {
@@ -105,7 +63,7 @@ const formatJson = ({ columns, types, rows }: RowsResult, format: Format): strin
 /** One `name = value` on each line. As in sqlite3, names take at least five cells. */
 const formatLines = ({ columns, rows }: RowsResult, format: Format): string => {
   const { rowSeparator = '\n' } = format;
-  const nameWidth = Math.max(5, ...columns.map(widthOf));
+  const nameWidth = Math.max(5, ...columns.map((name) => stringWidth(name)));
   const lineOf = (value: SqlValue, at: number): string =>
     `${alignRight(columns[at] ?? '', nameWidth)} = ${textOf(value, format)}${rowSeparator}`;
   const paragraphs = rows.map((row) => row.map(lineOf).join(''));
@@ -168,20 +126,15 @@ const csvField = (value: SqlValue, format: Format): string => {
   return isQuoted && value !== null ? quoteName(text) : text;
 };
 
-const wideCharacters =
-  /[\u1100-\u115f\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\ufe30-\ufe6f\uff00-\uff60\uffe0-\uffe6\u{1f300}-\u{1faff}\u{20000}-\u{3fffd}]/gu;
-
-/** The approximate display width. East Asian wide characters and emoji take two cells. */
-const widthOf = (text: string): number => Array.from(text.replace(wideCharacters, '  ')).length;
-
 const paddingFor = (text: string, width: number): string =>
-  ' '.repeat(Math.max(0, width - widthOf(text)));
+  ' '.repeat(Math.max(0, width - stringWidth(text)));
 
-const alignLeft = (text: string, width: number): string => text + paddingFor(text, width);
+/** Pads a text to a number of cells of the terminal. */
+export const alignLeft = (text: string, width: number): string => text + paddingFor(text, width);
 const alignRight = (text: string, width: number): string => paddingFor(text, width) + text;
 
 const center = (text: string, width: number): string => {
-  const textEnd = Math.floor((width + widthOf(text)) / 2);
+  const textEnd = Math.floor((width + stringWidth(text)) / 2);
   return alignLeft(alignRight(text, textEnd), width);
 };
 
@@ -189,13 +142,19 @@ const tabWidth = 8;
 /** As in sqlite3, a column without a `.width` wraps here. */
 const defaultWrapWidth = 60;
 
+const segmenter = new Intl.Segmenter();
+
+/** A letter with its accents, or a sequence of emoji, is one character. ASCII has neither. */
+const charactersOf = (text: string): Iterable<string> =>
+  /\P{ASCII}/u.test(text) ? Array.from(segmenter.segment(text), ({ segment }) => segment) : text;
+
 /** The lines of a cell, with tabs expanded. */
 const wrap = (text: string, widthMax: number): readonly string[] => {
   const printable = escapeForTerminal(text, true).replaceAll('\r', '').replace(/\n$/, '');
   const lines: string[] = [];
   let line = '';
   let width = 0;
-  for (const character of printable) {
+  for (const character of charactersOf(printable)) {
     if (character === '\n' || width >= widthMax) {
       lines.push(line);
       line = '';
@@ -205,7 +164,7 @@ const wrap = (text: string, widthMax: number): readonly string[] => {
     const toTabStop = Math.min(tabWidth - (width % tabWidth), widthMax - width);
     const shown = character === '\t' ? ' '.repeat(toTabStop) : character;
     line += shown;
-    width += widthOf(shown);
+    width += stringWidth(shown);
   }
   return [...lines, line];
 };
@@ -257,7 +216,10 @@ const layOutGrid = (result: RowsResult, format: Format, mode: GridMode): Grid =>
     const [heading = ''] = cellOf(name, at);
     const lines = [heading, ...rows.flatMap((row) => row[at] ?? [])];
     // Spreading a large result into `Math.max` would overflow the stack.
-    const width = lines.reduce((max, line) => Math.max(max, widthOf(line)), Math.abs(givenWidth));
+    const width = lines.reduce(
+      (max, line) => Math.max(max, stringWidth(line)),
+      Math.abs(givenWidth),
+    );
     return { heading, width, align: givenWidth < 0 ? alignRight : alignLeft };
   });
   return { mode, columns, rows };

@@ -15,7 +15,8 @@ import {
   transactionLost,
 } from './connection.ts';
 import { hasUnenforcedKeys, unenforcedKeysMessage } from './foreign-keys.ts';
-import { type Format, formatRows } from './render.ts';
+import type { Format } from './format.ts';
+import { formatRows } from './render.ts';
 import type { ShellResult } from './results.ts';
 import {
   beginsTransaction,

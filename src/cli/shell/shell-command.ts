@@ -5,13 +5,11 @@ import { type ApiClient, withClient } from '#cli/client/api-client.ts';
 import { clientCommand } from '#cli/client/connection-options.ts';
 import { exitCodes } from '#command-line/exit-code.ts';
 import { levels, type ShellConnection } from './connection.ts';
-import { runDotCommand } from './dot-commands.ts';
-import { type Format, type Mode, modes, setMode } from './render.ts';
-import { ShellSession } from './session.ts';
+import { type Format, type Mode, modes, setMode } from './format.ts';
+import type { ShellSession } from './session.ts';
 import { SingleStatements } from './single-statements.ts';
 import { addSqliteOptions } from './sqlite-options.ts';
 import { StreamConnection } from './stream-connection.ts';
-import { runTerminal } from './terminal.ts';
 
 /**
  * Without `--mode`, a script gets sqlite3's format, because other programs may parse its output. A
@@ -63,6 +61,10 @@ export const shellCommand = clientCommand('shell')
   .addHelpText('after', '\nExample: stockade shell --mode csv "SELECT * FROM t"')
   .action((statements, { mode, level, ...options }) =>
     withClient(options, async (client) => {
+      // These load the Unicode tables of string-width, which other commands need not wait for.
+      const { runDotCommand } = await import('./dot-commands.ts');
+      const { ShellSession: Session } = await import('./session.ts');
+      const { runTerminal } = await import('./terminal.ts');
       const isForPeople = process.stdout.isTTY && (process.stdin.isTTY || statements.length > 0);
       const isInteractive = isForPeople && statements.length === 0;
       // Also reports connection and authentication errors before the first statement.
@@ -71,7 +73,7 @@ export const shellCommand = clientCommand('shell')
         ...initialFormat(mode, isForPeople && sqliteFormat.mode === undefined),
         ...sqliteFormat,
       };
-      const session = new ShellSession({
+      const session = new Session({
         runDotCommand,
         client,
         connection,

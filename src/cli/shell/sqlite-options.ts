@@ -1,7 +1,7 @@
 // The options of the sqlite3 program that set the output format, such as `-csv` and `-header`.
 
 import { type CommandUnknownOpts, Option } from '@commander-js/extra-typings';
-import { type Format, modes } from './render.ts';
+import { type Format, modes } from './format.ts';
 
 const separators: Partial<Record<string, string>> = { csv: ',', quote: ',', tabs: '\t' };
 

@@ -10,7 +10,7 @@ import { readTextFile, writePrivateText } from '#io/file-streams.ts';
 import { escapeForTerminal } from '#text/escape.ts';
 import type { TransactionState } from './connection.ts';
 import { dotCommands, nameOfCommand } from './dot-commands.ts';
-import { modes } from './render.ts';
+import { modes } from './format.ts';
 import type { ShellSession } from './session.ts';
 import { SingleStatements } from './single-statements.ts';
 

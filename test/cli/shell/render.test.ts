@@ -1,7 +1,8 @@
 // Output formats preserve values and escape terminal control characters.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type Format, formatRows as formatAs, type Mode, setMode } from '#cli/shell/render.ts';
+import { type Format, type Mode, setMode } from '#cli/shell/format.ts';
+import { formatRows as formatAs } from '#cli/shell/render.ts';
 import { parseResult, type RowsResult } from '#cli/shell/results.ts';
 
 /** As with `--mode`. */
@@ -55,6 +56,22 @@ test('wide characters count twice, and long values are wrapped only for display'
   assert.equal(rest.join('').replaceAll(' ', ''), `ab${long}`);
   assert.ok(formatRows(wide, 'csv').includes(long));
   assert.ok(formatRows(wide, 'json').includes(long));
+});
+
+test('accents and sequences of emoji take the cells that a terminal gives them', () => {
+  for (const [text, cells] of [
+    ['e\u0301', 1],
+    ['✅', 2],
+    ['👍🏽', 2],
+  ] as const) {
+    const full = text.repeat(60 / cells);
+    const result = { columns: ['a', 'b'], types: ['text', 'text'], values: [[full + text, '1']] };
+    const lines = formatRows(rowsOf(JSON.stringify({ results: [result] })), 'column').split('\n');
+    assert.deepEqual(
+      lines.slice(1, 4).map((line) => line.trimEnd()),
+      [`${'-'.repeat(60)}  -`, `${full}  1`, text],
+    );
+  }
 });
 
 test('control characters are escaped for display and preserved in machine-readable formats', () => {

@@ -512,7 +512,7 @@ for (const withdrawal of withdrawals) {
   });
 
   test(`AZ-08 AUD-10 ${name} stops running work on every way in`, async () => {
-    // Any change of a user also rolls back its open transaction, which may come first.
+    // The withdrawal also rolls back an open transaction, which may come first.
     const stopped = new RegExp(`${refusal.source}|its user changed`);
     await tryUntilConclusive(entrancesExcept(except), async (open) => {
       const cells = await createCells(open, {}, claims);

@@ -58,6 +58,7 @@ export const forward = async (
     if (options.redirect) throw new Redirect(leader.apiUrl);
   }
   running.enter('forwarded');
+  running.forwardedTo = running.holder?.node ?? leader?.name;
   const waitMs = options.forwardedMs ?? options.timeoutMs;
   const message = messageOf(running, level, waitMs - running.elapsedMs);
   const first = await exchange(backend, message, () => running.stoppedBy !== undefined);

@@ -44,6 +44,8 @@ export class RunningRequest implements JobSignal {
   aborted = false;
   /** A `proposed` request is with the node process, a `forwarded` one with the leader. */
   state: RunningQuery['state'] = 'waiting';
+  /** The node that serves a `forwarded` request. A read stays there if the leader changes. */
+  forwardedTo: string | undefined;
   /** Why the request was stopped, if it was. */
   stoppedBy: CodedError | undefined;
   /** Fails the step in progress. */
@@ -254,7 +256,7 @@ export class RunningRequests {
   #stop(running: RunningRequest, reason: CodedError): void {
     const { backend } = this.#options;
     const { requestId } = running.caller;
-    if (running.state === 'forwarded') backend.abandon(requestId, running.holder?.node);
+    if (running.state === 'forwarded') backend.abandon(requestId, running.forwardedTo);
     if (running.state === 'proposed') backend.kill(requestId).catch(() => undefined);
     if (running.mayBeApplied) running.stoppedBy = reason;
     else running.abort(reason);

@@ -595,4 +595,21 @@ test('AZ-21 a granted view can be read through every way in, and its table throu
     const disguised = 'WITH staff AS (SELECT salary FROM person) SELECT * FROM staff';
     assert.match(await read(disguised), /read the table person/, cell.way.name);
   }
+  await cluster.execute(0, ["DELETE FROM t WHERE v = 'ada'"]);
+});
+
+test('AZ-08 a new password stops a read that was forwarded to an earlier leader', async () => {
+  const at = 1 - (await cluster.waitForLeader()).at;
+  const cells = await createCells(
+    entrancesExcept().filter((one) => one.way.name === 'query' && one.at === at),
+    {},
+  );
+  const responses = await startEndlessWork(cells, 'basic');
+  await cluster.transferTo(at);
+  await withdraw(
+    cells,
+    withdrawals.find(({ credential }) => credential === 'basic') ?? assert.fail(),
+  );
+  await assertAll(cells, responses, unauthenticated);
+  await assertNothingWritten();
 });

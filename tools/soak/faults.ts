@@ -1,19 +1,19 @@
 // The faults of the soak test. Each restores the cluster or throws. The caller checks readiness
 // afterwards.
-import { spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
+
+import { spawnSync } from 'node:child_process';
 import { rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setTimeout as pause } from 'node:timers/promises';
 import { systemErrorCode } from '#io/file-system.ts';
+import type { FileFaults } from '#test/e2e/support/file-faults.ts';
 import type { Namespaces } from './network.ts';
 import type { Nodes } from './nodes.ts';
 import type { RandomInteger } from './seeded-random.ts';
 
 /** Writing that many zeros would block the clients, which run in this process. */
 const fallocateFile = '/usr/bin/fallocate';
-const straceFile = '/usr/bin/strace';
 
 const mib = 1024 * 1024;
 const voters = [0, 1, 2] as const;
@@ -24,6 +24,10 @@ export interface FaultContext {
   readonly randomInteger: RandomInteger;
   /** The small file system that the third node is on. */
   readonly disk: string;
+  /** The store's directory, and the file that names it. */
+  readonly archive: string;
+  readonly storeFile: string;
+  readonly filesOf: (index: number) => FileFaults;
   /** No process of the first node may end, because a restart would hide a leak. */
   readonly sparesFirst: boolean;
 }
@@ -32,18 +36,27 @@ export interface FaultContext {
 export interface Fault {
   readonly name: string;
   readonly weight: number;
+  /** Set if no quorum stays healthy, so that writes may stop for any time. */
+  readonly breaksQuorum?: true;
   readonly run: (context: FaultContext) => Promise<string>;
 }
 
 const randomNode = ({ randomInteger }: FaultContext): number => randomInteger(3);
 
-const randomVictim = ({ randomInteger, sparesFirst }: FaultContext): number =>
+export const randomVictim = ({ randomInteger, sparesFirst }: FaultContext): number =>
   sparesFirst ? 1 + randomInteger(2) : randomInteger(3);
 
-const randomDurationMs = ({ randomInteger }: FaultContext, from: number, to: number): number =>
-  (from + randomInteger(to - from + 1)) * 1000;
+export const randomDurationMs = (
+  { randomInteger }: FaultContext,
+  from: number,
+  to: number,
+): number => (from + randomInteger(to - from + 1)) * 1000;
 
-const nodeName = (index: number): string => `n${index + 1}`;
+/** The index of the leader that the first node knows, or -1. */
+export const leaderOf = async ({ nodes }: FaultContext): Promise<number> =>
+  Number((await nodes.status(0)).store.leader.node_id.slice(1)) - 1;
+
+export const nodeName = (index: number): string => `n${index + 1}`;
 
 const killNode = async (context: FaultContext): Promise<string> => {
   const index = randomVictim(context);
@@ -62,8 +75,8 @@ const killMajority = async ({ nodes, sparesFirst }: FaultContext): Promise<strin
 
 /** Cuts the leader or any node off from one or both others. Clients still reach every node. */
 const cutLinks = async (context: FaultContext): Promise<string> => {
-  const { nodes, network, randomInteger } = context;
-  const leader = Number((await nodes.status(0)).store.leader.node_id.slice(1)) - 1;
+  const { network, randomInteger } = context;
+  const leader = await leaderOf(context);
   const index = randomInteger(2) === 0 && leader >= 0 ? leader : randomNode(context);
   const others = voters.filter((other) => other !== index).slice(randomInteger(2));
   const isOneWay = randomInteger(3) === 0;
@@ -141,24 +154,6 @@ const fillDisk = async (context: FaultContext): Promise<string> => {
   await pause(ms);
   rmSync(ballast, { force: true });
   return `n3 has ${freeBytes / mib} MiB left for ${ms / 1000} s`;
-};
-
-/** Delays every fsync of a node with strace. */
-const slowDisk = async (context: FaultContext): Promise<string> => {
-  const index = randomNode(context);
-  const delayMs = 50 + context.randomInteger(400);
-  const syncs = 'fsync,fdatasync';
-  const inject = `inject=${syncs}:delay_exit=${delayMs * 1000}`;
-  const args = ['-f', '-qq', '-o', '/dev/null', '-e', `trace=${syncs}`, '-e', inject];
-  const child = spawn(straceFile, [...args, '-p', String(context.nodes.pidOf(index))], {
-    stdio: 'ignore',
-  });
-  const exit = once(child, 'exit');
-  const ms = randomDurationMs(context, 5, 15);
-  await pause(ms);
-  child.kill('SIGINT');
-  await exit;
-  return `each sync of ${nodeName(index)} takes ${delayMs} ms more for ${ms / 1000} s`;
 };
 
 const transfer = async (context: FaultContext): Promise<string> => {
@@ -246,14 +241,13 @@ const grow = async (context: FaultContext): Promise<string> => {
 
 export const faults: readonly Fault[] = [
   { name: 'kill a node', weight: 4, run: killNode },
-  { name: 'kill a majority', weight: 2, run: killMajority },
+  { name: 'kill a majority', weight: 2, run: killMajority, breaksQuorum: true },
   { name: 'cut links', weight: 8, run: cutLinks },
   { name: 'kill a writer or API server', weight: 3, run: killChildProcess },
   { name: 'pause a node', weight: 4, run: pauseNode },
   { name: 'pause a writer', weight: 2, run: pauseWriter },
   { name: 'restart a node', weight: 3, run: restart },
   { name: 'full disk', weight: 3, run: fillDisk },
-  { name: 'slow disk', weight: 3, run: slowDisk },
   { name: 'transfer', weight: 2, run: transfer },
   { name: 'renew certificates', weight: 1, run: renew },
   { name: 'replace the peer CA', weight: 1, run: rotate },
@@ -263,16 +257,14 @@ export const faults: readonly Fault[] = [
   { name: 'grow and shrink', weight: 2, run: grow },
 ];
 
-/**
- * Picks a fault by weight among those whose name contains `filter`.
- *
- * @throws Error if none matches
- */
-export const pickFault = ({ randomInteger }: FaultContext, filter: string): Fault => {
-  const candidates = faults
-    .filter(({ name }) => name.includes(filter))
-    .flatMap((fault) => Array.from({ length: fault.weight }, () => fault));
-  const fault = candidates[randomInteger(candidates.length)];
-  if (fault === undefined) throw new Error(`no fault has "${filter}" in its name`);
-  return fault;
-};
+/** Yields faults in random order, in rounds that have each as often as its weight says. */
+export function* dealFaults(
+  kinds: readonly Fault[],
+  randomInteger: RandomInteger,
+): Generator<Fault> {
+  if (kinds.length === 0) throw new Error('no fault has such a name');
+  while (true) {
+    const round = kinds.flatMap((fault) => Array.from({ length: fault.weight }, () => fault));
+    while (round.length > 0) yield* round.splice(randomInteger(round.length), 1);
+  }
+}

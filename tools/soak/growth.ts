@@ -1,24 +1,49 @@
-// Decides whether sampled resources grow. Caches, retention periods and the allocator's free lists
-// fill up during a warm-up; growth after it is a leak.
+// Decides whether sampled resources grow. caches.ts fills the large caches. Retention periods,
+// compiled code and the allocator's free lists fill up during a warm-up; growth after it is a leak.
 import { formatTable } from '#text/table.ts';
 import { median } from '../bench/timing.ts';
 
 /** Anonymous memory takes longest to level off. */
-export const warmUpMinutes = 35;
+export const warmUpMinutes = 20;
 /** Over a shorter time, noise would hide a leak. */
 export const observedMinutesMin = 15;
 
-/** The growth per minute that each kind of resource may show, in its unit. */
+/**
+ * How much a resource may grow over all the time that it is observed, in its unit. That is the
+ * noise of recorded runs, with a margin. Only a leak adds up, so a longer run finds slower leaks.
+ */
 const growthMax = {
-  'live heap, MiB': 0.2,
-  'anonymous memory, MiB': 0.5,
+  'live heap, MiB': 3,
+  'anonymous memory, MiB': 5,
   // They come and go with peer connections, which the faults cut.
-  descriptors: 0.75,
-  'disk, MiB': 0.5,
-  objects: 0.1,
+  descriptors: 8,
+  'disk, MiB': 6,
+  objects: 2,
 } as const;
 
+/** In a node and an API server, threads and connections hold this much for minutes at a time. */
+const serverMemoryGrowthMax = 10;
+
 export type Resource = keyof typeof growthMax;
+
+const limitOf = ({ owner, resource }: Series): number =>
+  resource === 'anonymous memory, MiB' && /^(?:node|api)/.test(owner)
+    ? serverMemoryGrowthMax
+    : growthMax[resource];
+
+/** The limits of a run of this length, for its log. */
+export const describeLimits = (minutes: number): string => {
+  const limits = { ...growthMax, 'anonymous memory of a server, MiB': serverMemoryGrowthMax };
+  const days = (minutes - warmUpMinutes) / (24 * 60);
+  return formatTable([
+    ['RESOURCE', 'ALLOWED GROWTH', 'A DAY'],
+    ...Object.entries(limits).map(([name, limit]) => [
+      name,
+      String(limit),
+      (limit / days).toFixed(0),
+    ]),
+  ]);
+};
 
 type Sample = readonly [minute: number, value: number];
 
@@ -35,22 +60,30 @@ const afterWarmUp = ({ samples }: Series): readonly Sample[] => {
   return samples.filter(([minute]) => minute >= startMinute + warmUpMinutes);
 };
 
+const observedMinutesOf = (series: Series): number => {
+  const samples = afterWarmUp(series);
+  return (samples.at(-1)?.[0] ?? 0) - (samples[0]?.[0] ?? 0);
+};
+
 /**
- * Growth per minute after the warm-up, or undefined if too little was observed. Garbage and faults
+ * Total growth after the warm-up, or undefined if too little was observed. Garbage and faults
  * add peaks that last for minutes, and returning memory to the system adds brief dips. So that no
- * few samples decide, this is the median slope of all pairs (the Theil-Sen estimator).
+ * few samples decide, this uses the median slope of all pairs (the Theil-Sen estimator).
  */
 const growthOf = (series: Series): number | undefined => {
   const samples = afterWarmUp(series);
-  const [first, last] = [samples[0]?.[0] ?? 0, samples.at(-1)?.[0] ?? 0];
-  if (last - first < observedMinutesMin) return undefined;
+  if (!isLongEnough(series)) return undefined;
   const slopes = samples.flatMap(([minute, value]) =>
     samples
       .filter(([laterMinute]) => laterMinute > minute)
       .map(([laterMinute, laterValue]) => (laterValue - value) / (laterMinute - minute)),
   );
-  return median(slopes);
+  return median(slopes) * observedMinutesOf(series);
 };
+
+/** Whether a leak could show in a series. */
+export const isLongEnough = (series: Series): boolean =>
+  observedMinutesOf(series) >= observedMinutesMin;
 
 /** One message for each series that grows, or that is too short to tell. */
 export const findLeaks = (all: readonly Series[]): readonly string[] =>
@@ -60,19 +93,19 @@ export const findLeaks = (all: readonly Series[]): readonly string[] =>
     if (growth === undefined) {
       return `${name} was not observed for long enough, only from minute ${series.samples[0]?.[0]}`;
     }
-    return growth > growthMax[series.resource]
-      ? `${name} grows by ${growth.toFixed(2)} a minute`
+    return growth > limitOf(series)
+      ? `${name} grows by ${growth.toFixed(1)} in ${observedMinutesOf(series).toFixed(0)} minutes`
       : [];
   });
 
 export const describeGrowth = (all: readonly Series[]): string =>
   formatTable([
-    ['OF', 'RESOURCE', 'FIRST', 'LAST', 'GROWTH A MINUTE', 'ALLOWED'],
+    ['OF', 'RESOURCE', 'FIRST', 'LAST', 'GROWTH', 'ALLOWED'],
     ...all.map((series) => [
       series.owner,
       series.resource,
       ...[0, -1].map((at) => series.samples.at(at)?.[1].toFixed(1) ?? '-'),
-      growthOf(series)?.toFixed(3) ?? '-',
-      String(growthMax[series.resource]),
+      growthOf(series)?.toFixed(1) ?? '-',
+      String(limitOf(series)),
     ]),
   ]);

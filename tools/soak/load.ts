@@ -14,9 +14,6 @@ const timeoutMs = 180_000;
 const readEvery = 25;
 /** Each write replaces a value of this size, which fills the logs but not the database. */
 const payloadBytes = 500;
-/** These fill the change stream at once. The clients would need most of the run for that. */
-const fill = { body: '["UPDATE counters SET payload = hex(randomblob(100000)) WHERE client = 0"]' };
-const fillWrites = 45;
 
 /** A running load. */
 export class Load {
@@ -46,6 +43,7 @@ export class Load {
     reportFinding: (message: string) => void,
   ): Promise<Load> {
     const body = JSON.stringify([
+      'CREATE TABLE probe (id INTEGER PRIMARY KEY, payload TEXT)',
       'CREATE TABLE rows (client INTEGER, n INTEGER)',
       'CREATE TABLE counters (client INTEGER PRIMARY KEY, n INTEGER, payload TEXT)',
       ...Array.from({ length: clients }, (_, index) => [
@@ -55,7 +53,6 @@ export class Load {
     ]);
     const { status, body: output } = await nodes.request(0, '/db/execute?transaction', { body });
     if (status !== 200 || output.includes('"error"')) throw new Error(output.toString());
-    for (let count = 0; count < fillWrites; count++) await nodes.request(0, '/db/execute', fill);
     return new Load(nodes, clients, reportFinding);
   }
 

@@ -1,7 +1,8 @@
 // The soak test: seeded random faults in three nodes under load, each in its own network namespace,
 // with short-lived certificates, change capture and an encrypted archive. It needs root:
 //
-//   npm run soak -- --minutes 60 --seed 1
+//   npm run soak -- --minutes 60 --seed 1 [--fault REGEX]
+
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -10,15 +11,25 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { messageOf } from '#errors.ts';
+import { FileFaults } from '#test/e2e/support/file-faults.ts';
 import { formatTable } from '#text/table.ts';
 import { currentPrograms } from '../bundle.mjs';
-import { type FaultContext, pickFault } from './faults.ts';
-import { describeGrowth, findLeaks, observedMinutesMin, warmUpMinutes } from './growth.ts';
+import { AvailabilityProbe, pauseSecondsMax } from './availability.ts';
+import { createFiller, fillCaches } from './caches.ts';
+import { dealFaults, type Fault, type FaultContext, faults } from './faults.ts';
+import {
+  describeGrowth,
+  describeLimits,
+  findLeaks,
+  observedMinutesMin,
+  warmUpMinutes,
+} from './growth.ts';
 import { Load } from './load.ts';
 import { Namespaces } from './network.ts';
 import { Nodes, waitUntil } from './nodes.ts';
 import { ResourceSampler } from './resource-samples.ts';
 import { seededRandom } from './seeded-random.ts';
+import { slowFaults } from './slow-faults.ts';
 import { startTransfers } from './transfers.ts';
 import { requireSameContent, waitUntilSettled } from './verify.ts';
 
@@ -51,6 +62,11 @@ const directory = mkdtempSync(join(tmpdir(), 'stockade-soak-'));
 const archive = join(directory, 'archive');
 const storeFile = join(directory, 'store.json');
 const disk = join(directory, 'disk');
+const fileFaults: FileFaults[] = [];
+const filesOf = (index: number): FileFaults => {
+  fileFaults[index] ??= new FileFaults(directory);
+  return fileFaults[index];
+};
 
 /** Everything that is retained reaches its limit within minutes. */
 const settings = {
@@ -67,8 +83,8 @@ const settings = {
 
 const startMs = performance.now();
 const findings: string[] = [];
-/** By fault, the seconds until the cluster was healthy again. */
-const recoveries = new Map<string, number[]>();
+/** For each fault, the seconds without a write, and those until the cluster was healthy again. */
+const results: { name: string; pauseSeconds: number; recoverySeconds: number }[] = [];
 
 const secondsSince = (ms: number): number => Math.round((performance.now() - ms) / 100) / 10;
 
@@ -107,8 +123,12 @@ const isHealthy = async (nodes: Nodes): Promise<boolean> => {
   return response?.status === 200 && !text.includes('"reachable":false') && text.includes('n3');
 };
 
-const injectFault = async (context: FaultContext, waitForWrites: () => Promise<unknown>) => {
-  const { name, run } = pickFault(context, values.fault);
+const injectFault = async (
+  { name, run, breaksQuorum }: Fault,
+  context: FaultContext,
+  probe: AvailabilityProbe,
+  waitForWrites: () => Promise<unknown>,
+) => {
   const detail = await run(context).catch((error: unknown) => {
     reportFinding(`${name}: ${messageOf(error)}`);
     return 'failed';
@@ -118,15 +138,30 @@ const injectFault = async (context: FaultContext, waitForWrites: () => Promise<u
     isHealthy(context.nodes),
   );
   await waitForWrites();
-  const seconds = secondsSince(restoredMs);
-  recoveries.set(name, [...(recoveries.get(name) ?? []), seconds]);
-  log(`${name}: ${detail}; healthy after ${seconds} s`);
+  const recoverySeconds = secondsSince(restoredMs);
+  const pauseSeconds = probe.takeLongestPauseSeconds();
+  results.push({ name, pauseSeconds, recoverySeconds });
+  log(`${name}: ${detail}; no write for ${pauseSeconds} s, healthy after ${recoverySeconds} s`);
+  if (pauseSeconds > pauseSecondsMax && !breaksQuorum)
+    reportFinding(`${name}: no write for ${pauseSeconds} s, although a quorum was healthy`);
 };
+
+const describeResults = (): string =>
+  formatTable([
+    ['FAULT', 'TIMES', 'LONGEST PAUSE, S', 'LONGEST RECOVERY, S'],
+    ...[...Map.groupBy(results, ({ name }) => name)].map(([name, all]) => [
+      name,
+      String(all.length),
+      String(Math.max(...all.map(({ pauseSeconds }) => pauseSeconds))),
+      String(Math.max(...all.map(({ recoverySeconds }) => recoverySeconds))),
+    ]),
+  ]);
 
 const soak = async (nodes: Nodes): Promise<void> => {
   await prepareStorage();
   await nodes.form([join(directory, 'n1'), join(directory, 'n2'), join(disk, 'n3')]);
   log('three nodes are ready; the third is on a small disk');
+  await createFiller(nodes);
   await using cleanUp = new AsyncDisposableStack();
   const load = await Load.start(nodes, Number(values.clients), reportFinding);
   cleanUp.defer(() => load.stop());
@@ -145,27 +180,38 @@ const soak = async (nodes: Nodes): Promise<void> => {
   cleanUp.use(sampling);
   const loadStartMs = performance.now();
   const minute = (): number => secondsSince(loadStartMs) / 60;
-  while (minute() < minutes) {
+  const probe = cleanUp.use(new AvailabilityProbe(nodes));
+  const kinds = [...faults, ...slowFaults].filter(({ name }) =>
+    new RegExp(values.fault).test(name),
+  );
+  for (const fault of dealFaults(kinds, randomInteger)) {
+    if (minute() >= minutes) break;
+    await fillCaches(nodes);
     await pause(2000 + randomInteger(10_000));
     const sparesFirst = minute() > sparedFromMinute;
-    const context = { nodes, network, randomInteger, disk, sparesFirst };
-    await injectFault(context, () =>
+    const context = {
+      nodes,
+      network,
+      randomInteger,
+      disk,
+      archive,
+      storeFile,
+      filesOf,
+      sparesFirst,
+    };
+    await injectFault(fault, context, probe, () =>
       Promise.all([load.waitForWrites(writesBetween), transfers.waitForCommit()]),
     );
   }
   await cleanUp.disposeAsync();
 
-  const faultRows = [...recoveries].map(([name, seconds]) =>
-    [name, seconds.length, Math.max(...seconds)].map(String),
-  );
   const outcomes = Object.entries(transfers.ids).map(([name, ids]) => `${ids.length} ${name}`);
   process.stdout.write(
-    `\n${formatTable([['FAULT', 'TIMES', 'LONGEST RECOVERY, S'], ...faultRows])}\n` +
-      `${describeGrowth(sampler.series)}\n${load.describe()}transfers: ${outcomes.join(', ')}\n` +
+    `\n${describeResults()}\n` +
+      `${describeGrowth(sampler.judged)}\n${load.describe()}transfers: ${outcomes.join(', ')}\n` +
       `n1 had ${certificates.size} peer certificates\n\n`,
   );
-  if (minutes < flatMinutesMin) log(`growth is checked only from ${flatMinutesMin} minutes on`);
-  else for (const leak of findLeaks(sampler.series)) reportFinding(leak);
+  if (minutes >= flatMinutesMin) for (const leak of findLeaks(sampler.judged)) reportFinding(leak);
 
   await waitUntilSettled(nodes);
   for (const index of nodes.all) {
@@ -184,8 +230,17 @@ const soak = async (nodes: Nodes): Promise<void> => {
 
 const program = join(await currentPrograms(), 'src/cli/main.js');
 const runOptions = Object.entries(settings).map(([name, value]) => `--${name}=${value}`);
-const nodes = new Nodes({ directory, portBase: 4001, program, network, runOptions });
+const nodes = new Nodes({
+  directory,
+  portBase: 4001,
+  program,
+  network,
+  runOptions,
+  wrapperOf: (index) => filesOf(index).wrapper,
+});
 log(`directory ${directory}, seed ${values.seed}`);
+if (minutes < flatMinutesMin) log(`growth is checked only from ${flatMinutesMin} minutes on`);
+else process.stdout.write(describeLimits(minutes));
 await soak(nodes).catch((error: unknown) => reportFinding(messageOf(error)));
 await nodes.stop();
 const keep = values.keep || findings.length > 0;

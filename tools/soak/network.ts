@@ -12,11 +12,15 @@ export interface Network {
 
 export const loopback: Network = { hostOf: () => '127.0.0.1', commandOn: (_, command) => command };
 
+/** The packets that a node sends, or those that it receives. */
+export type Direction = 'from' | 'to';
+
 const ipFile = '/sbin/ip';
 /** No interface has this address, so frames that are sent to it vanish. */
 const nowhere = '02:00:00:00:00:00';
 
 const ip = (line: string): void => void execFileSync(ipFile, line.split(' '));
+const tc = (line: string): void => void execFileSync('/sbin/tc', line.split(' '));
 
 export class Namespaces implements Network {
   /** Needs private network and mount namespaces, so that the kernel removes everything on exit. */
@@ -50,5 +54,23 @@ export class Namespaces implements Network {
     const neighbor = `${this.hostOf(to)} dev eth0`;
     ip(`-n host${from} neighbor replace ${neighbor} lladdr ${nowhere} nud permanent`);
     return { [Symbol.dispose]: () => ip(`-n host${from} neighbor delete ${neighbor}`) };
+  }
+
+  /** Limits the rate of a node's link, until the result is disposed of. */
+  throttle(index: number, direction: Direction, kbitPerSecond: number): Disposable {
+    return this.#shape(index, direction, `rate ${kbitPerSecond}kbit burst 4000`);
+  }
+
+  /** Silently drops larger packets, as a wrong MTU does: they never fit the token bucket. */
+  dropLarger(index: number, direction: Direction, bytesMax: number): Disposable {
+    return this.#shape(index, direction, `rate 10mbit burst ${bytesMax}`);
+  }
+
+  /** A queue shapes what its device sends; see tc-tbf(8). */
+  #shape(index: number, direction: Direction, bucket: string): Disposable {
+    const host = `host${index}`;
+    const [qdisc, device] = direction === 'from' ? [`-n ${host} qdisc`, 'eth0'] : ['qdisc', host];
+    tc(`${qdisc} add dev ${device} root tbf ${bucket} latency 100ms`);
+    return { [Symbol.dispose]: () => tc(`${qdisc} delete dev ${device} root`) };
   }
 }

@@ -21,6 +21,8 @@ export interface NodesOptions {
   readonly network?: Network;
   /** Further options of `stockade run`. */
   readonly runOptions?: readonly string[];
+  /** The words to put before the command that runs node `index`. */
+  readonly wrapperOf?: (index: number) => readonly string[];
 }
 
 export interface HttpResponse {
@@ -77,7 +79,7 @@ export class Nodes {
 
   constructor(options: NodesOptions) {
     this.directory = options.directory;
-    this.#options = { network: loopback, runOptions: [], ...options };
+    this.#options = { network: loopback, runOptions: [], wrapperOf: () => [], ...options };
   }
 
   /** Forms a cluster with one node per directory. The first directory holds the CAs. */
@@ -121,7 +123,13 @@ export class Nodes {
     const node = this.#node(index);
     const log = openSync(join(this.directory, `n${index + 1}.log`), 'a');
     const args = ['run', '--config', join(node.directory, 'node.yaml')];
-    node.child = this.#spawn(index, [...args, ...this.#options.runOptions], ['ignore', log, log]);
+    const { runOptions, wrapperOf } = this.#options;
+    node.child = this.#spawn(
+      index,
+      [...args, ...runOptions],
+      ['ignore', log, log],
+      wrapperOf(index),
+    );
     closeSync(log);
   }
 
@@ -252,10 +260,15 @@ export class Nodes {
   }
 
   /** Runs `stockade` on the host of node `index`, with the options that its launcher sets. */
-  #spawn(index: number, args: readonly string[], stdio: StdioOptions): ChildProcess {
+  #spawn(
+    index: number,
+    args: readonly string[],
+    stdio: StdioOptions,
+    wrapper: readonly string[] = [],
+  ): ChildProcess {
     const { network, program } = this.#options;
     const command = [process.execPath, ...runtimeOptions, '--max-semi-space-size=4', program];
-    const [file = '', ...rest] = network.commandOn(index, [...command, ...args]);
+    const [file = '', ...rest] = network.commandOn(index, [...wrapper, ...command, ...args]);
     return spawn(file, rest, { stdio, env: { PATH: '/usr/bin:/bin', MALLOC_ARENA_MAX: '1' } });
   }
 

@@ -1,16 +1,20 @@
-// Samples the memory and file descriptors of the first node's processes, and the use of disks.
-import { readdirSync, statSync } from 'node:fs';
+// Samples the memory and file descriptors of every process of every node, and the use of disks.
+
+import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import type { Resource, Series } from './growth.ts';
+import { systemFiles } from '#io/file-system.ts';
+import { treeMemoryOf } from '#io/proc.ts';
+import { isLongEnough, type Resource, type Series } from './growth.ts';
 import type { Nodes } from './nodes.ts';
 
 const mib = 1024 * 1024;
 
-const processMetrics = [
-  { name: 'stockade_process_live_heap_bytes', resource: 'live heap, MiB', unit: mib },
-  { name: 'stockade_process_anonymous_memory_bytes', resource: 'anonymous memory, MiB', unit: mib },
-  { name: 'stockade_process_open_fds', resource: 'descriptors', unit: 1 },
-] as const;
+/** No fault ends these, so a run in which they do not live long enough has checked too little. */
+const requiredOwners = ['node of n1', 'writer of n1', 'api-server of n1'];
+
+/** Such as `reader` or `archive`. @throws if the process has exited */
+const roleOf = (pid: number): string | undefined =>
+  /\0stockade-([\w-]+)\0$/.exec(readFileSync(`/proc/${pid}/cmdline`, 'utf8'))?.[1];
 
 /** Files may disappear while they are sampled. */
 const orZero = (read: () => number): number => {
@@ -35,8 +39,8 @@ export class ResourceSampler {
   readonly #nodes: Nodes;
   readonly #archive: string;
   readonly #startMs = performance.now();
+  /** By owner, resource and process ID. */
   readonly #series = new Map<string, Series>();
-  readonly #pids = new Map<string, number>();
   #isPolling = false;
 
   constructor(nodes: Nodes, archive: string) {
@@ -48,28 +52,65 @@ export class ResourceSampler {
     return [...this.#series.values()];
   }
 
+  /** The series of all that lived long enough to be judged, and of those that should have. */
+  get judged(): readonly Series[] {
+    const long = this.series.filter(isLongEnough);
+    // Not by any resource: a spare writer lives long too, but only the active one reports a heap.
+    const resource = 'live heap, MiB';
+    const isHeapOf = (owner: string) => (one: Series) =>
+      one.owner === owner && one.resource === resource;
+    const missing = requiredOwners.filter((owner) => !long.some(isHeapOf(owner)));
+    return [
+      ...long,
+      ...missing.map(
+        (owner): Series =>
+          this.series.findLast(isHeapOf(owner)) ?? { owner, resource, samples: [] },
+      ),
+    ];
+  }
+
   async poll(): Promise<void> {
     if (this.#isPolling) return;
     this.#isPolling = true;
     this.#sampleDisks();
-    // A fault may have paused the node. A series with too few samples is a finding later.
-    await this.#sampleProcesses().catch(() => undefined);
+    const running = this.#nodes.all.filter((index) => this.#nodes.pidOf(index) !== 0);
+    for (const index of running) this.#sampleProcesses(index);
+    // A fault may have paused a node.
+    await Promise.allSettled(running.map((index) => this.#sampleHeaps(index)));
     this.#isPolling = false;
   }
 
-  async #sampleProcesses(): Promise<void> {
-    const { node, writer, api_servers } = (await this.#nodes.status(0)).processes;
-    const metrics = (await this.#nodes.request(0, '/metrics')).body.toString();
-    const pids = { node, writer: writer.pid, api: api_servers.pids[0] ?? 0 };
-    for (const [kind, pid] of Object.entries(pids)) {
-      const owner = `${kind} of n1`;
-      const hasRestarted = this.#pids.get(owner) !== pid;
-      this.#pids.set(owner, pid);
-      for (const { name, resource, unit } of processMetrics) {
-        if (hasRestarted) this.#series.set(owner + resource, { owner, resource, samples: [] });
-        const value = new RegExp(`^${name}{.*process="${kind}".*} (.+)`, 'm').exec(metrics)?.[1];
-        if (value !== undefined) this.#add(owner, resource, Number(value) / unit);
+  #sampleProcesses(index: number): void {
+    const nodePid = this.#nodes.pidOf(index);
+    for (const { pid, anonymousBytes } of treeMemoryOf(nodePid, systemFiles)) {
+      try {
+        const owner = `${pid === nodePid ? 'node' : (roleOf(pid) ?? 'child')} of n${index + 1}`;
+        this.#add(owner, 'descriptors', readdirSync(`/proc/${pid}/fd`).length, pid);
+        this.#add(owner, 'anonymous memory, MiB', anonymousBytes / mib, pid);
+      } catch {
+        // The process has just exited.
       }
+    }
+  }
+
+  /** Only these processes report their heap. */
+  async #sampleHeaps(index: number): Promise<void> {
+    const { node, writer, api_servers } = (await this.#nodes.status(index)).processes;
+    const metrics = (
+      await this.#nodes.request(index, '/metrics', { timeoutMs: 5000 })
+    ).body.toString();
+    for (const [role, label, pid] of [
+      ['node', 'node', node],
+      ['writer', 'writer', writer.pid],
+      ['api-server', 'api', api_servers.pids[0]],
+    ] as const) {
+      const line = new RegExp(
+        `^stockade_process_live_heap_bytes{.*process="${label}".*} (.+)`,
+        'm',
+      );
+      const bytes = line.exec(metrics)?.[1];
+      if (bytes !== undefined)
+        this.#add(`${role} of n${index + 1}`, 'live heap, MiB', Number(bytes) / mib, pid);
     }
   }
 
@@ -85,10 +126,11 @@ export class ResourceSampler {
     this.#add('backups', 'objects', backups.length);
   }
 
-  #add(owner: string, resource: Resource, value: number): void {
+  #add(owner: string, resource: Resource, value: number, pid = 0): void {
+    const key = `${owner} ${resource} ${pid}`;
     const minute = (performance.now() - this.#startMs) / 60_000;
-    const earlier = this.#series.get(owner + resource)?.samples ?? [];
+    const earlier = this.#series.get(key)?.samples ?? [];
     const samples = [...earlier, [rounded(minute), rounded(value)] as const];
-    this.#series.set(owner + resource, { owner, resource, samples });
+    this.#series.set(key, { owner, resource, samples });
   }
 }

@@ -183,9 +183,9 @@ const openApiServer = async (
         apiServer.sweepCertificates(true);
     },
   });
-  const pollCertificate = async () => {
+  const pollCertificate = async (): Promise<void> => {
     await httpsFiles.fetch();
-    return watch.poll();
+    if (!httpsFiles.areInUse()) watch.poll();
   };
   setInterval(() => void pollCertificate(), materialPollIntervalMs).unref();
   const metrics = new ProcessMetrics('api', systemEffects.files, nowMs);
@@ -217,7 +217,8 @@ const openApiServer = async (
       if (apiServer.isQuiet() && leftovers.areLarge()) void leftovers.free();
     },
     reload: async () => {
-      const certificate = await pollCertificate();
+      await httpsFiles.fetch();
+      const certificate = watch.poll();
       const detail = certificate.kind === 'kept' ? ` (${certificate.error.message})` : '';
       return `https certificate ${certificate.kind}${detail}`;
     },

@@ -1,4 +1,5 @@
 // An API server's HTTPS material, from the files that its node reads for it.
+import { isDeepStrictEqual } from 'node:util';
 import type { NodeConfig } from '#config/config.ts';
 import { type CodedError, toCodedError } from '#errors.ts';
 import type { Clock } from '#io/clock.ts';
@@ -18,10 +19,13 @@ export const openHttpsFiles = async (
   clock: Clock,
 ) => {
   let texts = await host.readHttpsFiles();
+  let loadedTexts = texts;
   let failure: CodedError | undefined;
   const material = reloadableMaterial(() => {
     if (failure !== undefined) throw failure;
-    return loadHttpsMaterial(http, (path) => texts[path] ?? '', clock.wallMs());
+    const loaded = loadHttpsMaterial(http, (path) => texts[path] ?? '', clock.wallMs());
+    loadedTexts = texts;
+    return loaded;
   });
   const fetch = async (): Promise<void> => {
     try {
@@ -31,5 +35,7 @@ export const openHttpsFiles = async (
       failure = toCodedError(error);
     }
   };
-  return { material, fetch };
+  /** Whether the fetched files are those in use, so that checking them again can be skipped. */
+  const areInUse = (): boolean => failure === undefined && isDeepStrictEqual(texts, loadedTexts);
+  return { material, fetch, areInUse };
 };

@@ -384,6 +384,27 @@ export const extremeActions: readonly Action[] = [
   ),
 ];
 
+/** Each shape of framing, first step and forwarded call once. A short search would miss most. */
+export const openingActions: readonly Action[] = [
+  ...Object.keys(framings).map(
+    (shape): Action => ({
+      kind: 'flood',
+      shape,
+      edge: 0,
+      by: 'anonymous',
+      manner: 'reading',
+      count: 500,
+    }),
+  ),
+  ...Object.keys(firstSteps).map(
+    (first): Action => ({ kind: 'steps', first, bytes: 4e6, step: 'reads', count: 150 }),
+  ),
+  ...Object.keys(forwardedFields).flatMap((shape): Action[] => [
+    { kind: 'forward', shape, edge: 1, requests: forwardKinds, count: 1 },
+    { kind: 'forward', shape, edge: 0, requests: ['query'], count: 60 },
+  ]),
+];
+
 export const describeAction = (action: Action): string => {
   if (action.kind === 'together') return action.actions.map(describeAction).join(' + ');
   if (action.kind === 'limbo') return `x509-limbo to ${action.to}`;

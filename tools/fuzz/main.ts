@@ -7,7 +7,7 @@ import type { Action } from './actions.ts';
 
 const { minutes, seed, nodes, budget, stall, only, replay, certificates } = program
   .name('npm run fuzz --')
-  .option('--minutes <n>', 'length of the search', Number, 5)
+  .option('--minutes <n>', 'length of the search', Number, 15)
   .option('--seed <n>', 'repeat an earlier search', Number, randomInt(2 ** 31))
   .option('--nodes <n>', 'with 3, requests are sent to a follower', Number, 1)
   .option('--budget <MiB>', 'memory budget of each node', Number, 512)
@@ -31,13 +31,17 @@ const { minutes, seed, nodes, budget, stall, only, replay, certificates } = prog
 // The modules that start nodes read this when they are loaded.
 process.env['STOCKADE_TEST_PROGRAMS'] ??= await currentPrograms();
 const { fuzz } = await import('./fuzz.ts');
-const { certificateRounds, describeAction } = await import('./actions.ts');
+const { certificateRounds, describeAction, openingActions } = await import('./actions.ts');
 
 const examples: (readonly Action[])[] = [];
 if (replay !== undefined) examples.push(JSON.parse(replay));
 if (certificates !== undefined)
   examples.push(...certificateRounds(seed, certificates).map((round) => [round]));
 const isSearch = examples.length === 0;
+if (isSearch) {
+  const opening = openingActions.filter(({ kind }) => only?.includes(kind) ?? true);
+  examples.push(...opening.map((action) => [action]));
+}
 
 process.stderr.write(`seed ${seed}\n`);
 const startedMs = performance.now();

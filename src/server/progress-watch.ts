@@ -22,7 +22,7 @@ export interface ProgressWatchOptions {
   readonly raft: Raft;
   readonly driver: Pick<RaftDriver, 'on' | 'addAnnotator' | 'drain'>;
   readonly logEvents: EventEmitter<LogEvents>;
-  readonly transport: Pick<Transport, 'isUp' | 'partialBytes'>;
+  readonly transport: Pick<Transport, 'isUp' | 'isFlowing' | 'partialBytes'>;
   readonly writes: Pick<WritePath, 'sequencer' | 'feed'>;
   readonly supervisor: Pick<WriterSupervisor, 'current' | 'activity'>;
   readonly leadership: Pick<Leadership, 'resign'>;
@@ -47,7 +47,10 @@ export class ProgressWatch {
   constructor(options: ProgressWatchOptions) {
     const { self, raft, driver, logEvents, transport, writes, leadership } = options;
     const { peerHealth, isStorageStalled, electionMs, alarms } = options;
-    const followers = new FollowerProgress({ raft, isConnected: (name) => transport.isUp(name) });
+    const followers = new FollowerProgress({
+      raft,
+      isConnected: (name) => transport.isFlowing(name),
+    });
     this.#options = options;
     this.#followers = followers;
     this.disk = new DiskLatency(alarms);

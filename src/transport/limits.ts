@@ -19,6 +19,8 @@ export const heartbeatFrameBytesMax = 1 * kib;
 export const timeoutCheckIntervalMs = 250;
 /** A keepalive is sent after this much time without other output. */
 export const keepaliveIntervalMs = 1000;
+/** A connection that has been silent for this long has missed a keepalive. */
+export const stalledConnectionMs = 2 * keepaliveIntervalMs;
 /** A connection is closed after five missed keepalives. TCP takes minutes to detect a partition. */
 export const peerIdleTimeoutMs = 5000;
 /**

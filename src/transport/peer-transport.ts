@@ -18,6 +18,7 @@ import {
   peerIdleTimeoutMs,
   reportedReasonsMax,
   retiredConnectionsMax,
+  stalledConnectionMs,
   timeoutCheckIntervalMs,
 } from './limits.ts';
 import type { NodePort } from './node-port.ts';
@@ -210,6 +211,10 @@ export class PeerTransport implements Transport {
     return this.#links.get(name)?.up ?? false;
   }
 
+  isFlowing(name: string): boolean {
+    return this.#links.get(name)?.isFlowing(this.#options.monotonicMs()) ?? false;
+  }
+
   partialBytes(name: string): number {
     return this.#links.get(name)?.partialBytes ?? 0;
   }
@@ -387,6 +392,8 @@ const slotOf = (connection: PeerConnection): string =>
 class PeerLinks {
   readonly #ready = new Map<string, PeerConnection>();
   #retiredCount = 0;
+  /** When the last bulk connection that the peer dialed, and that is now closed, delivered data. */
+  #lostInputMs = Number.NEGATIVE_INFINITY;
   #lastReceivedMs = Number.NEGATIVE_INFINITY;
 
   /** Whether both a heartbeat and a bulk connection are ready. */
@@ -411,9 +418,23 @@ class PeerLinks {
     );
   }
 
-  /** Of the bulk connection that the peer's `pick` chooses. */
+  /** The bulk connection that the peer's `pick` chooses. */
+  get #input(): PeerConnection | undefined {
+    return this.#ready.get('accepted bulk') ?? this.#ready.get('dialed bulk');
+  }
+
   get partialBytes(): number {
-    return (this.#ready.get('accepted bulk') ?? this.#ready.get('dialed bulk'))?.partialBytes ?? 0;
+    return this.#input?.partialBytes ?? 0;
+  }
+
+  isFlowing(nowMs: number): boolean {
+    const input = this.#input;
+    if (!this.up || input === undefined) return false;
+    // A peer that has lost its own connection falls back to this node's. That one would need as
+    // long again to show the same fault, so it is not believed until then.
+    const isUntried =
+      input.dialedFor !== undefined && nowMs - this.#lostInputMs < 2 * peerIdleTimeoutMs;
+    return !isUntried && nowMs - input.receivedMs < stalledConnectionMs;
   }
 
   /** Whether the peer has connected with another certificate since `dialed` was opened. */
@@ -456,6 +477,7 @@ class PeerLinks {
     for (const [slot, ready] of this.#ready) {
       if (ready !== connection) continue;
       this.#lastReceivedMs = Math.max(this.#lastReceivedMs, connection.receivedMs);
+      if (slot === 'accepted bulk') this.#lostInputMs = connection.receivedMs;
       this.#ready.delete(slot);
       return true;
     }

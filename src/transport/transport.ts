@@ -166,6 +166,11 @@ export interface Transport {
   /** Sends a snapshot on a new connection, for as long as that takes. Returns a cancel function. */
   sendSnapshot(to: NodeName, snapshot: OutgoingSnapshot): () => void;
   isUp(name: string): boolean;
+  /**
+   * Whether the peer is up, and its calls and replies arrive. A large packet that is never
+   * delivered blocks all that follows it, for seconds before the connection is closed.
+   */
+  isFlowing(name: string): boolean;
   /** How much has arrived of the peer's next append, or other large frame, if only a part. */
   partialBytes(name: string): number;
   /** The certificates that a peer presented on its open connections. */

@@ -337,3 +337,20 @@ test('a paused process reads pending data before applying the idle timeout', asy
     { monotonicMs: () => performance.now() + aheadMs },
   );
 });
+
+test('a peer whose bulk connection has gone silent is up, but not flowing', async () => {
+  let nowMs = 0;
+  await withNode(
+    async (node) => {
+      const { transport } = node;
+      await connectAs('n2', node, { connection: 'heartbeat' });
+      const bulk = await connectAs('n2', node, { connection: 'bulk' });
+      assert.ok(transport.isFlowing('n2'));
+      nowMs += 2000;
+      assert.deepEqual([transport.isUp('n2'), transport.isFlowing('n2')], [true, false]);
+      bulk.sendFrame(frameKind.alive, Buffer.alloc(0));
+      await until('it flows again', () => transport.isFlowing('n2'));
+    },
+    { monotonicMs: () => nowMs },
+  );
+});

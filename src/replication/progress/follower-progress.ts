@@ -9,7 +9,7 @@ import type { NodeId } from '#raft/types.ts';
 
 export interface FollowerProgressOptions {
   readonly raft: Pick<Raft, 'softState' | 'membership' | 'followers' | 'lastIndex'>;
-  /** Whether there is a connection for entries and forwarded writes. */
+  /** Whether there is a working connection for entries and forwarded writes. */
   readonly isConnected: (name: NodeId) => boolean;
 }
 

@@ -1,10 +1,11 @@
-/* An extension whose function hang() never returns, and takes no CPU time. */
+/* An extension whose function hang() never returns, and takes almost no CPU time. */
 #include <unistd.h>
 #include "sqlite3ext.h"
 SQLITE_EXTENSION_INIT1
 
 static void hang(sqlite3_context *context, int count, sqlite3_value **values) {
-  for (;;) sleep(60);
+  /* It stands for a long statement. In one endless wait, the writer would count as stalled. */
+  for (;;) usleep(20000);
 }
 
 int sqlite3_hang_init(sqlite3 *db, char **error, const sqlite3_api_routines *api) {

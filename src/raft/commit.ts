@@ -1,5 +1,10 @@
-// Advances the commit index (dissertation 3.5, 3.6.2). A commit may end a joint configuration (4.3)
-// or make a removed leader step down (4.2.2).
+// Advances the commit index (dissertation 3.5, 3.6.2). An entry is committed once a quorum has it
+// on disk, together with an entry of the leader's own term. Every later leader then has it too.
+//
+// A new leader therefore begins its term with an empty entry, the *barrier*. Until that commits, it
+// does not know how much of its log is committed, and confirms no read and no change of members.
+//
+// A commit may also end a joint configuration (4.3), or make a removed leader step down (4.2.2).
 import { invariant } from '#invariant.ts';
 import { appendAsLeader } from './append.ts';
 import { isJoint, isVoter, leaveJoint } from './configuration.ts';

@@ -1,5 +1,12 @@
-// Pure functions that validate and apply membership changes (dissertation 4.1, 4.3). See propose.ts
-// for when a change is accepted, and membership.ts for when it takes effect.
+// Validates and applies changes of the members (dissertation 4.1, 4.3). Nodes learn of a change at
+// different times, so every quorum before it must overlap every quorum after it. Otherwise each
+// side could elect its own leader.
+//
+// Adding or removing one voter keeps that overlap. A larger change passes through a *joint*
+// configuration, in which a quorum is a majority of the old voters and one of the new. *Learners*
+// get the log but do not vote, so they may change freely.
+//
+// See propose.ts for when a change is accepted, and membership.ts for when it takes effect.
 import { invariant, unreachable } from '#invariant.ts';
 import type { Membership, MembershipChange } from './membership.ts';
 import type { NodeId } from './types.ts';

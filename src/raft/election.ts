@@ -1,4 +1,12 @@
-// Elections (dissertation 3.4), PreVote (9.6) and the leader's CheckQuorum (6.2).
+// Elections (dissertation 3.4). A voter that hears no leader for a random time campaigns:
+//
+//   follower -> pre-candidate -> candidate -> leader
+//
+// A pre-candidate only asks whether it would win (PreVote, 9.6), and changes no term. A node that
+// was cut off would otherwise return with a high term, and depose a leader that works.
+//
+// Followers ignore candidates while they hear a leader (step.ts). So a leader that can send but not
+// receive has to leave by itself, which it does when no quorum responds (CheckQuorum, 6.2).
 import { invariant } from '#invariant.ts';
 import { appendAsLeader, updateFollowers } from './append.ts';
 import { isVoter } from './configuration.ts';

@@ -1,5 +1,7 @@
-// Collects output for the next Ready. Messages that depend on a term, a vote or entries are held
-// until those are durable.
+// Collects output for the next Ready. A vote and an acknowledgement are promises, which a node must
+// keep after a crash: it could otherwise vote twice in a term, or lack an entry that was committed
+// on its word. So such a message waits for the sync of what it promises. All others leave at once,
+// which lets a leader write in parallel with its followers, and heartbeats pass a slow disk.
 import { unreachable } from '#invariant.ts';
 import { alarmsMax } from './limits.ts';
 import type { Message } from './message.ts';

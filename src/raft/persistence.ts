@@ -1,6 +1,10 @@
-// Tracks which batches are being written and which are durable. A batch that wrote an entry proves
-// nothing about a later entry at the same index, so a truncation lowers the range of every batch in
-// flight.
+// Tracks how much of the log in memory is on disk. The core never waits for a write, so there are
+// three positions, of which only the first counts toward a quorum:
+//
+//   durableIndex <= submittedIndex <= the log's lastIndex
+//
+// A new leader may replace entries while they are being written. That write proves nothing about
+// their replacements at the same indexes, so a truncation lowers the range of every pending batch.
 import { invariant } from '#invariant.ts';
 import type { LogView } from './log-view.ts';
 import type { Ready } from './ready.ts';

@@ -1,7 +1,13 @@
-// A leader's replication state for one follower:
-// - probe: the match point is unknown, so one message is sent at a time.
-// - replicate: entries are pipelined, up to the in-flight limits.
-// - snapshot: the next entry is compacted, so no entries are sent until the snapshot is done.
+// What a leader knows about one follower. `match` is a fact: the follower has acknowledged the log
+// up to there. It decides what is committed, and never decreases. `next` is a guess, which runs
+// ahead as entries are sent and falls back when they are rejected. It is always above `match`.
+//
+//   snapshot <-> probe <-> replicate
+//
+// - probe: the leader does not know where the logs agree. It sends one append at a time, because
+//   all that followed a wrong guess would be rejected too.
+// - replicate: the logs agree, so appends are sent without waiting, up to the limits in flight.
+// - snapshot: the next entry is compacted, so no entries are sent until the driver has reported.
 import { invariant } from '#invariant.ts';
 import { indexAfter, indexZero, type LogIndex, maxIndex, minIndex, type NodeId } from './types.ts';
 
@@ -95,7 +101,7 @@ const clearInFlight = (progress: Progress): void => {
   progress.emptyAppendDue = false;
 };
 
-/** Enters the probe state, starting after the last entry known to match. */
+/** Whatever was in flight may be lost, so probing starts after the last entry known to match. */
 export const becomeProbe = (progress: Progress): void => {
   const afterSnapshot = progress.state === 'snapshot' ? progress.pendingSnapshot : indexZero;
   progress.next = indexAfter(maxIndex(progress.match, afterSnapshot));

@@ -1,5 +1,24 @@
-// The consensus core: a synchronous, deterministic state machine with no clock, disk, network or
-// randomness of its own. This file defines its interface and dispatches calls.
+// The consensus core. Its nodes agree on one *log* of entries, although messages are lost, repeated
+// or late, and a minority of the *voters* has crashed. Numbers such as (3.4) are sections of Diego
+// Ongaro's dissertation, "Consensus: Bridging Theory and Practice".
+//
+// Time is divided into *terms*. In each, a *quorum* (a majority of the voters) may elect a leader,
+// which appends entries and copies them to the others. An entry that can no longer be lost is
+// *committed*, and only then may it be applied. Any two quorums share a node, and so:
+//
+//   1. A term has at most one leader, as a node votes once per term (handlers/vote-request.ts).
+//   2. Two logs with the same term at one index are equal up to there, because a follower accepts
+//      entries only after one that matches (handlers/append.ts).
+//   3. Every leader has all committed entries, because a quorum stores each (commit.ts), and no
+//      node votes for a log that is behind its own.
+//
+// These hold only while no node forgets what it said, so messages wait for the disk (outbox.ts),
+// and while successive quorums overlap, so members change in small steps (configuration.ts). Timers
+// and flow control decide how soon something happens, but never whether it is safe.
+//
+// The core has no clock, disk, network or randomness of its own, so the simulator can replay a run
+// from a seed. A *driver* gives it ticks, messages and proposals, and then takes a *Ready*, which
+// says what to write, send and apply (ready.ts). The input between two Readys is one *turn*.
 import { describeState } from './describe.ts';
 import { campaign, idleTicksOf, stepDown, tickElection, tickLeader } from './election.ts';
 import type { Membership, MembershipChange } from './membership.ts';

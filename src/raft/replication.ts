@@ -1,5 +1,10 @@
-// A leader's appends and heartbeats (dissertation 3.5, 10.2.1). Appends are made once a turn, when
-// the driver takes a Ready: all proposals of the turn share one message per follower.
+// A leader's appends and heartbeats (dissertation 3.5, 10.2.1). Handlers only update a follower's
+// progress. What to send follows from that once a turn, when the driver takes a Ready, so all
+// proposals of the turn share one message per follower.
+//
+// No timer repeats an append. If a follower responds to heartbeats while its match index stands
+// still, it is sent an empty append, which it rejects if earlier ones were lost. Entries are thus
+// sent again only when they are known to be missing, however slow the link is.
 import { invariant } from '#invariant.ts';
 import { updateFollowers } from './append.ts';
 import { getOrRequestEntries } from './entry-loads.ts';

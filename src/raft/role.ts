@@ -7,7 +7,7 @@ import { type LeaderState, type RaftState, randomElectionTimeout } from './raft-
 import { createPendingReads, refuseReads } from './read-index.ts';
 import { indexAfter, type LogIndex, type NodeId, type Term, term as termOf } from './types.ts';
 
-/** Fails a leader's pending reads and resets the election timer. */
+/** The timeout is drawn again, so that two nodes which have split a vote do not keep doing so. */
 const leaveRole = (state: RaftState): void => {
   if (state.role.kind === 'leader') refuseReads(state, state.role);
   state.electionElapsedTicks = 0;

@@ -1,4 +1,7 @@
-// Validates an incoming message, applies the term rules (dissertation 3.3) and dispatches it.
+// The entry point of every message. Terms act as a logical clock (dissertation 3.3): a higher term
+// makes this node a follower in that term, and the sender of a lower one is told that it is out of
+// date. Those rules are applied here, so the handlers see only messages of the current term, apart
+// from PreVotes and snapshots.
 import { unreachable } from '#invariant.ts';
 import { receiveAppend, rejectAppend } from '#raft/handlers/append.ts';
 import { receiveAppendReply } from '#raft/handlers/append-reply.ts';

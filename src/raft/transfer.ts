@@ -1,6 +1,9 @@
-// Leadership transfer (dissertation 3.10). The leader refuses proposals, brings the target up to
-// date and sends TimeoutNow. It gives up after an election timeout. Followers that have stopped
-// applying are not eligible.
+// Leadership transfer (dissertation 3.10), which is an ordinary election that starts early. The
+// target can win it only with the whole log. So the leader refuses proposals until the target has
+// caught up, and then tells it to campaign (TimeoutNow).
+//
+// Writes stop meanwhile, so the leader gives up after an election timeout. A follower that has
+// stopped applying its log is no target: it would win, and then serve nothing.
 import { invariant } from '#invariant.ts';
 import { type LeaderState, leaderOf, membershipOf, type RaftState, send } from './raft-state.ts';
 import type { Refusal } from './ready.ts';

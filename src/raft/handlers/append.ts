@@ -1,4 +1,9 @@
-// AppendEntries at the receiver (dissertation 3.5, figure 3.1).
+// AppendEntries at the receiver (dissertation 3.5, figure 3.1). A follower accepts entries only if
+// it has the one before them, with the same term. By induction, its log then equals the leader's up
+// to the last of them.
+//
+// An append may be late or repeated, and so says nothing about entries beyond its own. Those may
+// have been acknowledged since, so the log is truncated only at an entry whose term differs.
 import { invariant } from '#invariant.ts';
 import { applyConfigurations } from '#raft/append.ts';
 import { advanceCommit } from '#raft/commit.ts';

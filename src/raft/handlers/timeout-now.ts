@@ -4,7 +4,7 @@ import { mayCampaign, startElection } from '#raft/election.ts';
 import type { TimeoutNow } from '#raft/message.ts';
 import { leaderOf, type RaftState } from '#raft/raft-state.ts';
 
-/** Starts an election immediately, skipping PreVote. */
+/** Skips PreVote, which the voters would ignore while they still hear the leader. */
 export const receiveTimeoutNow = (state: RaftState, message: TimeoutNow): void => {
   invariant(message.term === state.term, 'TimeoutNow has the current term');
   if (state.role.kind !== 'follower' || !mayCampaign(state)) return;

@@ -38,7 +38,10 @@ const canVoteFor = (state: RaftState, message: VoteRequest): boolean => {
   return state.votedFor === undefined && leaderOf(state) === undefined;
 };
 
-/** Whether the candidate's log is at least as up to date as this node's (3.6.1). */
+/**
+ * Whether the candidate's log is at least as up to date as this node's (3.6.1). The term counts
+ * first, because a deposed leader may have a long log of entries that were never committed.
+ */
 const isUpToDate = (state: RaftState, message: VoteRequest): boolean => {
   const { lastTerm, lastIndex } = state.log;
   if (message.lastTerm !== lastTerm) return message.lastTerm > lastTerm;

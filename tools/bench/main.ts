@@ -26,6 +26,7 @@ import {
 } from './application.ts';
 import { type Bar, chartOf } from './chart.ts';
 import { type BenchCluster, servers, startRqlite, startStockade } from './clusters.ts';
+import { migrations } from './migrations.ts';
 import { copyWithProbe, type ProbeOptions, takeReports } from './probe.ts';
 import { cpuMicrosecondsOf, memoryMiBOf } from './process-tree.ts';
 import { median } from './timing.ts';
@@ -283,6 +284,32 @@ const size = async ({ megabytes }: { readonly megabytes: number }): Promise<void
   }
 };
 
+const migrate = async ({ rows }: { readonly rows: number }): Promise<void> => {
+  const stockade = await start(3);
+  printHeadings(
+    'Operation',
+    'Database (MB)',
+    'Takes (s)',
+    'Writes stop (s)',
+    'Followers lag (s)',
+    'Extra disk per node (MB)',
+    'Memory (MiB)',
+    'Changes of leader',
+  );
+  for await (const cost of migrations(stockade, directory, rows)) {
+    const times = [cost.seconds, cost.pauseSeconds, cost.lagSeconds].map((time) => time.toFixed(1));
+    const extraMegabytes = cost.extraBytes / 1e6 / stockade.pids.length;
+    printRow(
+      cost.name,
+      cost.databaseBytes / 1e6,
+      ...times,
+      extraMegabytes,
+      memoryPerNode(stockade),
+      cost.leaderChanges,
+    );
+  }
+};
+
 const users = async ({ seconds, only }: Pick<Options, 'seconds' | 'only'>): Promise<void> => {
   const stockade = await start(1);
   const scenarios = await addUsers(stockade, join(directory, 'stockade'));
@@ -356,6 +383,11 @@ program
   .description('read latency and memory of one node, with 10 MB and with a large database')
   .option('--megabytes <n>', 'size of the large database', Number, 10_000)
   .action(size);
+program
+  .command('migrations')
+  .description('how long an index, a rebuild and VACUUM stop the writes of three nodes')
+  .option('--rows <n>', 'rows of the table, of 130 bytes each', Number, 10_000_000)
+  .action(migrate);
 program
   .command('users')
   .description('small reads by 1, 5 and 50 active users, on one node')

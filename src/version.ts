@@ -1,7 +1,7 @@
 // The program version, and the check of stored formats (docs/reference/compatibility.md).
 import { CodedError } from '#errors.ts';
 
-/** Semantic version. A test checks that it matches package.json. */
+/** Semantic version. `npm run generate` copies it from package.json. */
 export const version = '1.3.0';
 
 /**

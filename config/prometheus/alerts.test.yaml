@@ -77,15 +77,12 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, instance: n2, alarm: differs }
             exp_annotations:
-              summary: n2 has an active alarm
-              action: "Run `stockade status`, and look up the alarm in docs/guides/monitoring.md."
-      - eval_time: 7m
-        alertname: StockadeVotersMisconfigured
-        exp_alerts:
+              summary: n2 has the alarm differs
+              action: Run `stockade status` on that node.
           - exp_labels: { severity: ticket, instance: n1, alarm: renewer_missing }
             exp_annotations:
               summary: n1 has the alarm renewer_missing
-              action: "Run `stockade check` on a voter."
+              action: Start the voter that renews certificates, or appoint another. See docs/guides/certificates.md#appointing-another-voter
       - eval_time: 7m
         alertname: StockadeFollowerLags
         exp_alerts:
@@ -234,11 +231,10 @@ tests:
         values: 1x5
     alert_rule_test:
       - { eval_time: 2m, alertname: StockadeAlarm, exp_alerts: [] }
-      - { eval_time: 2m, alertname: StockadeUsersDiffer, exp_alerts: [] }
       - eval_time: 4m
-        alertname: StockadeUsersDiffer
+        alertname: StockadeAlarm
         exp_alerts:
           - exp_labels: { severity: page, instance: n1, alarm: users_differ }
             exp_annotations:
-              summary: n1 has other users than another node
-              action: Give all nodes the same auth file. A revoked credential may still work.
+              summary: n1 has the alarm users_differ
+              action: Give all nodes the same auth file. A revoked credential may still work. See docs/guides/users.md#replicated-users

@@ -29,7 +29,15 @@ export const clusterOverviewBody = closedObject(
       }),
     ),
     alarms: Type.Array(
-      closedObject({ node, name: Type.String(), message: Type.String(), since: time }),
+      closedObject({
+        node,
+        name: Type.String(),
+        message: Type.String(),
+        severity: Type.Enum(['page', 'ticket']),
+        action: Type.String({ description: 'What to do.' }),
+        since: time,
+      }),
+      { description: 'The worst first.' },
     ),
     backups: nullable(
       closedObject(

@@ -5,7 +5,8 @@ import { CodedError, describeFailure } from '#errors.ts';
 import type { Clock } from '#io/clock.ts';
 import { formatTime } from '#io/time-text.ts';
 import { type Backoff, backoffMs } from '#io/timers.ts';
-import type { AlarmName, Alarms } from '#telemetry/alarms.ts';
+import type { AlarmName } from '#telemetry/alarm-table.ts';
+import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 
 export interface LeaderTaskOptions {

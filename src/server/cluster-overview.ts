@@ -8,6 +8,7 @@ import {
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { formatTime } from '#io/time-text.ts';
 import type { ClusterOverview } from '#json/cluster-overview.ts';
+import { adviceFor, worstFirst } from '#telemetry/alarm-table.ts';
 import { askOthers, isReadReplica, type MemberReplies, type MemberReply } from './ask-members.ts';
 import type { RaftNode } from './raft-node.ts';
 import { type RequestHosts, runningQueries } from './running-queries.ts';
@@ -66,6 +67,19 @@ const measureLag = async (node: RaftNode): Promise<ClusterOverview['members']> =
   }));
 };
 
+const mergeAlarms = (reports: Reports): ClusterOverview['alarms'] =>
+  worstFirst(
+    reports.flatMap(({ name: node, reply }) =>
+      reply.alarms.map(({ name, message, sinceMs }) => ({
+        name,
+        message,
+        ...adviceFor(name),
+        node,
+        since: formatTime(sinceMs),
+      })),
+    ),
+  );
+
 /** Only a leader takes backups, so a read replica has no say. */
 const mergeBackups = (reports: Reports): ClusterOverview['backups'] => {
   const known = reports.flatMap(({ name, isReplica, reply: { backups } }) =>
@@ -118,13 +132,7 @@ export const collectOverview = async (
   const reports: Reports = [{ name: node.identity.name, isReplica, reply: own }, ...replies];
   return {
     members,
-    alarms: reports.flatMap(({ name, reply }) =>
-      reply.alarms.map(({ sinceMs, ...alarm }) => ({
-        ...alarm,
-        node: name,
-        since: formatTime(sinceMs),
-      })),
-    ),
+    alarms: mergeAlarms(reports),
     backups: mergeBackups(reports),
     queries: mergeQueries(reports),
     unanswered: [...unanswered],

@@ -3,7 +3,8 @@
 
 import * as Type from 'typebox';
 import { fields, flag, type Message, text, texts } from '#json/message-shape.ts';
-import type { AlarmName, Alarms } from '#telemetry/alarms.ts';
+import type { AlarmName } from '#telemetry/alarm-table.ts';
+import type { Alarms } from '#telemetry/alarms.ts';
 import { describeRenewalNeeded, expiryStateOf } from '#tls/certificate-expiry.ts';
 
 export const expiryPollMs = 5000;

@@ -8,6 +8,7 @@ import type { FileSystem } from '#io/file-system.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
 import { tryMeasure } from '#server/disk/disk-monitor.ts';
+import { adviceFor } from '#telemetry/alarm-table.ts';
 import { formatGoDuration } from '#text/duration.ts';
 import { version } from '#version.ts';
 import { confinementStatus } from './confine-children.ts';
@@ -97,6 +98,7 @@ export const collectStatus = (
     alarms: node.alarms.active.map(({ name, message, sinceMs }) => ({
       name,
       message,
+      ...adviceFor(name),
       since: new Date(sinceMs).toISOString(),
     })),
     ...(webhook && { cdc: webhook.status() }),

@@ -2,55 +2,8 @@
 // it is raised or changes, and stays active until it is cleared.
 import { EventEmitter } from 'node:events';
 import { lineLengthMax } from '#ipc/child-output.ts';
+import { type AlarmName, worstFirst } from './alarm-table.ts';
 import type { Logger } from './logger.ts';
-
-export const alarmNames = [
-  'apply_stalled',
-  'apply_blocked',
-  'log_stalled',
-  'writes_stalled',
-  'link_stalled',
-  'disk_slow',
-  'disk_full',
-  'quota_exceeded',
-  'memory_low',
-  'readers_failed',
-  'api_failed',
-  'snapshot_failed',
-  'quarantined',
-  'outcomes_differ',
-  'content_differs',
-  'values_unverified',
-  'history_lost',
-  'removed',
-  'impossible_term',
-  'clock_differs',
-  'certificate_expiring',
-  'renewal_failed',
-  'renewer_missing',
-  'handshakes_unbounded',
-  'token_expiring',
-  'issuer_unreachable',
-  'backup_failed',
-  'archive_failed',
-  'archive_unknown',
-  'store_failed',
-  'backup_damaged',
-  'drill_failed',
-  'archive_forked',
-  'rebuild_failed',
-  'cdc_failed',
-  'audit_failed',
-  'audit_changed',
-  'logging_failed',
-  'file_stalled',
-  'settings_differ',
-  'store_not_shared',
-  'users_differ',
-  'auth_file_ignored',
-] as const;
-
-export type AlarmName = (typeof alarmNames)[number];
 
 export interface Alarm {
   readonly name: AlarmName;
@@ -71,9 +24,9 @@ export class Alarms extends EventEmitter<{ change: [] }> {
     this.#nowMs = nowMs;
   }
 
-  /** Active alarms, oldest first. */
+  /** Active alarms: the worst first, and among those the oldest. */
   get active(): readonly Alarm[] {
-    return [...this.#active.values()];
+    return worstFirst(this.#active.values());
   }
 
   /** Raises an alarm or updates its message, which is cut because it may quote a child process. */

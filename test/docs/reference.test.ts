@@ -80,7 +80,7 @@ const pages: Readonly<Record<string, string>> = {
 };
 
 for (const [name, generated] of Object.entries(pages)) {
-  test(`the ${name} reference is up to date (STOCKADE_UPDATE=1 writes it)`, () => {
+  test(`the ${name} reference is up to date (npm run generate writes it)`, () => {
     const file = new URL(`../../docs/reference/${name}.md`, import.meta.url);
     const [introduction = ''] = readFileSync(file, 'utf8').split(marker);
     const expected = `${introduction}${marker}\n${generated}`;

@@ -18,7 +18,7 @@ const contentsOf = (directory: string): Record<string, string> =>
 test('src/protocol/generated is up to date: npm run generate', () => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-generated-'));
   try {
-    execFileSync(process.execPath, [join(root, 'tools', 'generate.mjs'), directory], {
+    execFileSync(process.execPath, [join(root, 'tools', 'generate', 'protocol.mjs'), directory], {
       stdio: 'pipe',
     });
     const checkedIn = contentsOf(join(root, 'src', 'protocol', 'generated'));

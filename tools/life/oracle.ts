@@ -4,7 +4,7 @@ import { rmSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { systemClock } from '#io/clock.ts';
 import { pollUntil } from '#io/timers.ts';
-import type { AlarmName } from '#telemetry/alarms.ts';
+import type { AlarmName } from '#telemetry/alarm-table.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import type { AcknowledgedWrite, Application } from './application.ts';
 import type { Client } from './client.ts';

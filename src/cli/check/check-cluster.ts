@@ -2,6 +2,7 @@
 // could be restored if it did not.
 import { storeTrialMsMax } from '#backup/sharing/try-store.ts';
 import { type AdminClient, openAdminClient } from '#cli/cluster/admin-client.ts';
+import { reportedAlarms } from '#cli/cluster/reported-alarms.ts';
 import { CodedError } from '#errors.ts';
 import { withTimeout } from '#io/timers.ts';
 import type { AdminStatus } from '#ipc/admin-rpc.ts';
@@ -176,14 +177,14 @@ const checkRenewal = (safety: SafetyReport): CheckLine => {
 };
 
 const checkAlarms = ({ members }: AdminStatus): readonly CheckLine[] => {
-  const lines = members.flatMap(({ name, alarms }) => {
-    if (alarms === undefined) return [checkLine('alarms', 'unchecked', `${name} did not report`)];
-    return alarms.map((alarm) => {
-      const isEarlyWarning = /^\w+_expiring:/.test(alarm);
-      // The text comes from another machine, and goes to a terminal.
-      const text = alarm.replace(/\p{Cc}/gu, ' ');
-      return checkLine('alarms', isEarlyWarning ? 'soon' : 'wrong', `${name}: ${text}`);
-    });
+  const lines = reportedAlarms(members).map(({ node, name, text, advice }) => {
+    // The text comes from another machine, and goes to a terminal.
+    const detail = `${node}: ${text.replace(/\p{Cc}/gu, ' ')}`;
+    return checkLine('alarms', name.endsWith('_expiring') ? 'soon' : 'wrong', detail, advice);
   });
+  for (const { name, alarms } of members) {
+    if (alarms === undefined)
+      lines.push(checkLine('alarms', 'unchecked', `${name} did not report`));
+  }
   return lines.length > 0 ? lines : [checkLine('alarms', 'ok', 'none on any member')];
 };

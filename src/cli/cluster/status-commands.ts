@@ -12,6 +12,7 @@ import type { AdminMember, AdminStatus } from '#ipc/admin-rpc.ts';
 import { escapeForTerminal } from '#text/escape.ts';
 import { formatTable } from '#text/table.ts';
 import type { AdminClient } from './admin-client.ts';
+import { reportedAlarms } from './reported-alarms.ts';
 
 const watchIntervalMs = 1000;
 /** ANSI escape sequences for redrawing the screen. */
@@ -100,8 +101,8 @@ const formatNodes = ({ members, leader }: AdminStatus): string =>
 /** Other members wrote their alarms, so each is kept to one line. */
 const formatCluster = (status: AdminStatus): string => {
   const { members } = status;
-  const notes = members.flatMap(({ name, alarms = [] }) =>
-    alarms.map((alarm) => `ALARM on ${name}: ${escapeForTerminal(alarm)}\n`),
+  const notes = reportedAlarms(members).map(
+    ({ node, text, advice }) => `ALARM on ${node}: ${escapeForTerminal(text)}\n  ${advice}\n`,
   );
   const missing = members.filter(({ answered }) => answered === false).map(({ name }) => name);
   const isReplica = members.some(
@@ -124,7 +125,13 @@ const formatStatus = (status: AdminStatus): string => {
     ...(archive === undefined ? [] : [['archived', formatArchive(archive)] as const]),
     ['cluster', status.cluster],
     ['version', status.version],
-    ...(status.alarms ?? []).map((alarm) => ['ALARM', alarm] as const),
+    ...reportedAlarms([status]).flatMap(
+      ({ text, advice }) =>
+        [
+          ['ALARM', text],
+          ['', advice],
+        ] as const,
+    ),
   ];
   const note = leader === '' ? `\n${noLeaderHint}\n` : '';
   return `${formatTable(rows)}\n${formatNodes(status)}${note}`;

@@ -90,10 +90,13 @@ export const ClusterPage = () => {
       {value && (
         <>
           <Unanswered {...value.overview} />
-          {value.overview.alarms.map(({ node, name, message, since }) => (
-            <Notice key={`${node} ${name}`}>
+          {value.overview.alarms.map(({ node, name, message, severity, action, since }) => (
+            <Notice key={`${node} ${name}`} tone={severity === 'page' ? 'bad' : 'warn'}>
               <b>{name}</b> on {node}, raised <Time time={since} />
               <p>{message}</p>
+              <p>
+                <b>{severity === 'page' ? 'Act now:' : 'Can wait:'}</b> {action.replaceAll('`', '')}
+              </p>
             </Notice>
           ))}
           <Summary {...value} isStale={error !== undefined} />

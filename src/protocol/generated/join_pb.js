@@ -1,4 +1,4 @@
-// Generated from join.proto by tools/generate.mjs. Do not edit.
+// Generated from join.proto by `npm run generate`. Do not edit.
 const descriptor = {
  "nested": {
   "stockade": {

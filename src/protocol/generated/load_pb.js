@@ -1,4 +1,4 @@
-// Generated from load.proto by tools/generate.mjs. Do not edit.
+// Generated from load.proto by `npm run generate`. Do not edit.
 const descriptor = {
  "nested": {
   "stockade": {

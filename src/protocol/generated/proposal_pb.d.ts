@@ -1,4 +1,4 @@
-// Generated from proposal.proto by tools/generate.mjs. Do not edit.
+// Generated from proposal.proto by `npm run generate`. Do not edit.
 
 import type { Schema } from '../protobuf.ts';
 

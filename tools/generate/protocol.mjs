@@ -1,12 +1,11 @@
 // Writes src/protocol/generated from the .proto files of src/protocol: for each, its descriptor and
 // the types of its messages. The result is checked in; a test fails when it is stale.
 //
-//   npm run generate                   write src/protocol/generated
-//   node tools/generate.mjs DIRECTORY  write into that directory instead (the test compares)
+// Given a directory as its argument, it writes there instead, for the test to compare.
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import protobuf from 'protobufjs';
-import { root } from './find-node.mjs';
+import { root } from '../find-node.mjs';
 
 const source = join(root, 'src', 'protocol');
 const output = resolve(process.argv[2] ?? join(source, 'generated'));
@@ -73,7 +72,7 @@ const enumsIn = (message) =>
 const generate = (file) => {
   const path = join(source, file);
   const loaded = protobuf.loadSync(path).resolveAll();
-  const header = `// Generated from ${file} by tools/generate.mjs. Do not edit.`;
+  const header = `// Generated from ${file} by \`npm run generate\`. Do not edit.`;
   const code = [header, `const descriptor = ${JSON.stringify(loaded, null, 1)};`];
   const types = [header, "import type { Schema } from '../protobuf.ts';"];
   for (const message of messagesIn(loaded)) {

@@ -1,5 +1,5 @@
 // The events of the audit log, and the aggregation that bounds their rate. An event never contains
-// a password, token, statement or parameter.
+// a password, the secret of a token, or a value of a statement.
 import type { Message } from '#json/message-shape.ts';
 import type { auditEventSchema } from './event-schema.ts';
 
@@ -9,8 +9,12 @@ export type AuditEvent = Message<typeof auditEventSchema>;
 export const needsNoPermission = ({ event, by }: AuditEvent): boolean =>
   event === 'denied' || by === 'nothing';
 
+/** Whether an event belongs in the log of reads: a read, or the count of those dropped. */
+export const isAboutReads = ({ event, action }: AuditEvent): boolean =>
+  event === 'read' || (event === 'lost' && action === 'read');
+
 const windowMs = 10_000;
-const keysMax = 10_000;
+const keysMaxDefault = 10_000;
 /** Distinct denials per group and window. The rest share one line. */
 const keysPerGroupMax = 20;
 const actionCharactersMax = 200;
@@ -33,13 +37,15 @@ const groupOf = (event: AuditEvent): string | undefined => {
 export class EventAggregator {
   readonly #nowMs: () => number;
   readonly #write: (event: AuditEvent) => void;
+  readonly #keysMax: number;
   readonly #aggregates = new Map<string, Aggregate>();
   readonly #groupSizes = new Map<string, number>();
 
   /** @param nowMs a monotonic clock */
-  constructor(nowMs: () => number, write: (event: AuditEvent) => void) {
+  constructor(nowMs: () => number, write: (event: AuditEvent) => void, keysMax = keysMaxDefault) {
     this.#nowMs = nowMs;
     this.#write = write;
+    this.#keysMax = keysMax;
   }
 
   /** Events with the same key are similar. */
@@ -76,7 +82,7 @@ export class EventAggregator {
     this.#adjustGroupSize(group, 1);
     this.#write(event);
     const [oldest] = this.#aggregates;
-    if (oldest !== undefined && this.#aggregates.size > keysMax) this.#flushOne(...oldest);
+    if (oldest !== undefined && this.#aggregates.size > this.#keysMax) this.#flushOne(...oldest);
   }
 
   #flushOne(key: string, { event, group, count }: Aggregate): void {

@@ -36,6 +36,10 @@ export const auditDeadlineMs = 10_000;
 const stalledFault = 'its disk does not respond';
 /** The batches that may wait for a disk that does not respond. Further ones are lost. */
 const batchesMax = 20_000;
+/** Reads leave the rest of `batchesMax` to other events. */
+const batchesForReadsMax = batchesMax / 2;
+/** Dropped reads are counted for this long, and then share one line. */
+const droppedReadsIntervalMs = 1000;
 const retryMs = 1000;
 
 const externalChangeMessage =
@@ -43,18 +47,19 @@ const externalChangeMessage =
 
 const recentDenialsMax = 100;
 
-const apiServerEvents = ['denied', 'login', 'administration', 'administered'];
+const apiServerEvents = ['denied', 'login', 'administration', 'administered', 'read'];
 const fieldLengthMax = 1024;
 
 /**
  * Records the events of one API server, and resolves to whether they are durable. Each kind has the
  * budget of a child's output, so that a flood of logins does not refuse an administrator.
  */
-export const createChildRecorder = (audit: Pick<AuditLog, 'record'>) => {
+export const createChildRecorder = (audit: Pick<AuditLog, 'record' | 'countDroppedRead'>) => {
   const budgets = new Map(
     apiServerEvents.map((kind) => {
       const detail = `an API server sent too many events of the kind ${kind}`;
-      return [kind, createOutputBudget(() => audit.record([{ event: 'lost', detail }]))];
+      const lost: AuditEvent = { event: 'lost', ...(kind === 'read' && { action: kind }), detail };
+      return [kind, createOutputBudget(() => audit.record([lost]))];
     }),
   );
   return ({ time: _time, ...event }: AuditEvent): Promise<boolean> => {
@@ -63,8 +68,10 @@ export const createChildRecorder = (audit: Pick<AuditLog, 'record'>) => {
     const line = JSON.stringify(event, (_key, value: unknown) =>
       typeof value === 'string' ? value.slice(0, fieldLengthMax) : value,
     );
-    if (!mayWrite(line.length)) return Promise.resolve(false);
-    return new Promise((reply) => audit.record([JSON.parse(line)], reply));
+    if (mayWrite(line.length))
+      return new Promise((reply) => audit.record([JSON.parse(line)], reply));
+    if (event.event === 'read') audit.countDroppedRead(event);
+    return Promise.resolve(false);
   };
 };
 
@@ -88,6 +95,9 @@ export class AuditLog {
   #lost = 0;
   /** Events that were lost for `batchesMax`, and how many of them the log has a line about. */
   readonly #overflow = { events: 0, recorded: 0 };
+  /** Reads that never reached the thread: since startup, and since the last line about them. */
+  readonly #droppedReads = { total: 0, unreported: 0 };
+  #droppedReadsTimer: NodeJS.Timeout | undefined;
   #externalChanges = 0;
   #alarms: Pick<Alarms, 'raise' | 'clear'> | undefined;
 
@@ -110,13 +120,8 @@ export class AuditLog {
 
   get state(): AuditState {
     const { sequence: lines, hash } = this.#head ?? emptyHead;
-    return {
-      fault: this.#fault,
-      lines,
-      hash,
-      waiting: this.#pendingBatches,
-      lost: this.#lost + this.#overflow.events,
-    };
+    const lost = this.#lost + this.#overflow.events + this.#droppedReads.total;
+    return { fault: this.#fault, lines, hash, waiting: this.#pendingBatches, lost };
   }
 
   /** The latest denials since the start, newest first. */
@@ -130,6 +135,14 @@ export class AuditLog {
       const denial = { time: new Date().toISOString(), ...event };
       this.#recentDenials = [denial, ...this.#recentDenials].slice(0, recentDenialsMax);
     }
+    if (
+      this.#pendingBatches >= batchesForReadsMax &&
+      events.every(({ event }) => event === 'read')
+    ) {
+      for (const event of events) this.countDroppedRead(event);
+      done(false);
+      return;
+    }
     if (this.#pendingBatches >= batchesMax) {
       this.#reportFailure(stalledFault);
       this.#overflow.events += events.length;
@@ -141,10 +154,21 @@ export class AuditLog {
     } else void this.#writeInTime(events, done);
   }
 
+  /** Counts a read that is not recorded, in `state.lost` and in the log of reads. */
+  countDroppedRead({ repeated = 1 }: AuditEvent): void {
+    this.#droppedReads.total += repeated;
+    this.#droppedReads.unreported += repeated;
+    this.#droppedReadsTimer ??= setTimeout(
+      () => this.#reportDroppedReads(),
+      droppedReadsIntervalMs,
+    ).unref();
+  }
+
   /** Resolves when the remaining events are written or have failed, and the thread has ended. */
   async close(finalEvent: AuditEvent): Promise<void> {
     clearInterval(this.#timer);
     this.begin();
+    this.#reportDroppedReads();
     await new Promise<boolean>((resolve) => this.record([finalEvent], resolve));
     this.#logHead();
     clearTimeout(this.#retryTimer);
@@ -186,6 +210,14 @@ export class AuditLog {
     } finally {
       this.#pendingBatches -= 1;
     }
+  }
+
+  #reportDroppedReads(): void {
+    clearTimeout(this.#droppedReadsTimer);
+    this.#droppedReadsTimer = undefined;
+    const repeated = this.#droppedReads.unreported;
+    this.#droppedReads.unreported = 0;
+    if (repeated > 0) this.record([{ event: 'lost', action: 'read', repeated }]);
   }
 
   #startThread(): Worker {

@@ -4,7 +4,7 @@ import { workerData } from 'node:worker_threads';
 import { systemClock } from '#io/clock.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { serveThread } from '#ipc/thread.ts';
-import type { AuditEvent } from './audit-event.ts';
+import { type AuditEvent, isAboutReads } from './audit-event.ts';
 import {
   type AuditPosition,
   AuditWriter,
@@ -31,7 +31,7 @@ export interface AuditWriteResult {
   readonly externalChanges: number;
 }
 
-/** The maximum number of buffered events. */
+/** The maximum number of buffered events. Reads are dropped first. */
 const backlogMax = 10_000;
 
 const { previous, ...options } = workerData as AuditThreadOptions;
@@ -70,7 +70,8 @@ const writePending = (): AuditWriteResult => {
     const excess = Math.max(0, pendingEvents.length - backlogMax);
     lostSinceLastWrite += excess;
     lostTotal += excess;
-    pendingEvents = pendingEvents.slice(0, backlogMax);
+    const others = pendingEvents.filter((event) => !isAboutReads(event));
+    pendingEvents = [...others, ...pendingEvents.filter(isAboutReads)].slice(0, backlogMax);
     return resultOf(describeWriteError(error));
   }
 };

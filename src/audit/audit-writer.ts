@@ -6,7 +6,7 @@ import { basename, dirname, join } from 'node:path';
 import { messageOf } from '#errors.ts';
 import type { Clock } from '#io/clock.ts';
 import { type FileSystem, type OpenFile, systemErrorCode } from '#io/file-system.ts';
-import { type AuditEvent, needsNoPermission } from './audit-event.ts';
+import { type AuditEvent, isAboutReads, needsNoPermission } from './audit-event.ts';
 import { type ChainHead, emptyHead, encodeLine, parseLine } from './chain.ts';
 
 export interface AuditWriterOptions {
@@ -34,6 +34,7 @@ interface ChainPosition {
 export interface AuditPosition {
   readonly main: ChainPosition;
   readonly overflow: ChainPosition;
+  readonly reads: ChainPosition;
 }
 
 /** How much of a file's end is searched for its last line. */
@@ -42,16 +43,21 @@ const tailBytes = 64 * 1024;
 /** The overflow log for denials. */
 export const overflowPath = (path: string): string => `${path}.denied`;
 
+/** The log of audited reads. */
+export const readsPath = (path: string): string => `${path}.reads`;
+
 /**
  * Writes the audit log. Any client can cause denials, so they must never rotate other events away:
  * once the current file is half full, they go to an overflow log that rotates independently.
+ * Reads always go to a log of their own, for the same reason.
  */
 export class AuditWriter {
   readonly #main: ChainWriter;
   readonly #overflow: ChainWriter;
+  readonly #reads: ChainWriter;
   readonly #overflowFromBytes: number;
-  /** Events already in the overflow log, in case the rest of their batch fails and is retried. */
-  readonly #overflowed = new WeakSet<AuditEvent>();
+  /** Events already in one of those logs, in case the rest of their batch fails and is retried. */
+  readonly #diverted = new WeakSet<AuditEvent>();
 
   constructor(options: AuditWriterOptions, position?: AuditPosition) {
     this.#main = new ChainWriter(options, position?.main);
@@ -59,6 +65,7 @@ export class AuditWriter {
       { ...options, path: overflowPath(options.path), filesMax: 2 },
       position?.overflow,
     );
+    this.#reads = new ChainWriter({ ...options, path: readsPath(options.path) }, position?.reads);
     this.#overflowFromBytes = options.fileBytes / 2;
   }
 
@@ -68,28 +75,37 @@ export class AuditWriter {
   }
 
   get position(): AuditPosition {
-    return { main: this.#main.position, overflow: this.#overflow.position };
+    return {
+      main: this.#main.position,
+      overflow: this.#overflow.position,
+      reads: this.#reads.position,
+    };
   }
 
   /** How often another program was found to have removed or changed a file. */
   get externalChanges(): number {
-    return this.#main.externalChanges + this.#overflow.externalChanges;
+    return (
+      this.#main.externalChanges + this.#overflow.externalChanges + this.#reads.externalChanges
+    );
   }
 
   /** Writes and syncs. After a system error, retry with the same event objects. */
   append(events: readonly AuditEvent[]): void {
-    const isNew = (event: AuditEvent): boolean => !this.#overflowed.has(event);
-    if (this.#main.size() >= this.#overflowFromBytes) {
-      const denials = events.filter(needsNoPermission).filter(isNew);
-      this.#overflow.append(denials);
-      for (const event of denials) this.#overflowed.add(event);
-    }
-    this.#main.append(events.filter(isNew));
+    this.#divert(events.filter(isAboutReads), this.#reads);
+    if (this.#main.size() >= this.#overflowFromBytes)
+      this.#divert(events.filter(needsNoPermission), this.#overflow);
+    this.#main.append(events.filter((event) => !this.#diverted.has(event)));
   }
 
   close(): void {
     this.#main.close();
     this.#overflow.close();
+    this.#reads.close();
+  }
+
+  #divert(events: readonly AuditEvent[], chain: ChainWriter): void {
+    chain.append(events.filter((event) => !this.#diverted.has(event)));
+    for (const event of events) this.#diverted.add(event);
   }
 }
 

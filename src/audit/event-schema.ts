@@ -11,6 +11,7 @@ export const auditEventSchema = fields({
    * - `start`, `stop`: the node started or stopped.
    * - `lost`: events were dropped.
    * - `forwarded`: another node forwarded a user's write.
+   * - `read`: a statement of a user with the rule `audit_reads`.
    */
   event: Type.Enum([
     'denied',
@@ -22,6 +23,7 @@ export const auditEventSchema = fields({
     'start',
     'stop',
     'lost',
+    'read',
   ]),
   /** ISO 8601. Defaults to the time of writing. */
   time: Type.Optional(text),
@@ -30,6 +32,8 @@ export const auditEventSchema = fields({
   user: Type.Optional(text),
   /** `password`, `token ID`, `jwt SIGNER SUBJECT`, `certificate SERIAL`, `socket` or `nothing`. */
   by: Type.Optional(text),
+  /** The ID or serial in `by`, or that of a token which was rejected or forwarded. */
+  token: Type.Optional(text),
   /** The client's address. */
   address: Type.Optional(text),
   /** Method and path of a request, or the name of a command. */
@@ -38,6 +42,9 @@ export const auditEventSchema = fields({
   code: Type.Optional(text),
   status: Type.Optional(count()),
   detail: Type.Optional(text),
+  /** Of a read: its tables, separated by commas, and its SQL with `?` for each value. */
+  tables: Type.Optional(text),
+  sql: Type.Optional(text),
   /** The number of similar events since the last such line. */
   repeated: Type.Optional(count()),
 });

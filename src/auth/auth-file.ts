@@ -231,6 +231,7 @@ export const diffUsers = (before: Users, after: Users): AuthReload => {
     const old = before.get(user.name);
     return old === undefined ? [] : [{ user, old }];
   });
+  const earlierTokenIds = new Set(tokenIdsOf(before));
   const currentTokenIds = new Set(tokenIdsOf(after));
   return {
     added: [...after.keys()].filter((name) => !before.has(name)),
@@ -238,6 +239,7 @@ export const diffUsers = (before: Users, after: Users): AuthReload => {
     changed: commonUsers
       .filter(({ user, old }) => hasUserChanged(old, user))
       .map(({ user }) => user.name),
+    issued: tokenIdsOf(after).filter((id) => !earlierTokenIds.has(id)),
     revoked: tokenIdsOf(before).filter((id) => !currentTokenIds.has(id)),
     newPasswords: commonUsers
       .filter(({ user, old }) => !sameCredential(old.credential, user.credential))

@@ -110,3 +110,6 @@ export const parseBearerToken = (
 /** Compares a token with a stored digest in constant time. */
 export const matchesToken = (token: string, { digest }: FileToken): boolean =>
   timingSafeEqual(hash('sha256', token, 'buffer'), Buffer.from(digest, 'hex'));
+
+/** The ID in a token. Any other text is returned unchanged, so that commands accept both. */
+export const idOfToken = (text: string): string => /^stk_([0-9a-f]{16})_/.exec(text)?.[1] ?? text;

@@ -117,14 +117,20 @@ export interface Login {
   /** The claim `sub` of a JSON Web Token. */
   readonly subject?: string;
   /** Serial number of the client certificate. */
-  readonly serial?: string;
+  readonly serial?: string | undefined;
   /** The user's rights now, or undefined if the credential would no longer be accepted. */
   readonly current: () => Principal | undefined;
 }
 
-/** The ID of the token or signer in the auth file; empty for other credentials. */
-export const credentialIdOf = ({ tokenId }: Pick<Login, 'tokenId'>): string =>
-  tokenId.replace(/:.*/, '');
+/** RFC 5280 allows a serial 40 hexadecimal digits, but not every CA keeps to that. */
+const serialLengthMax = 64;
+
+/** The ID of a token or a signer, or the serial of a certificate; empty for other credentials. */
+export const credentialIdOf = ({ tokenId, serial }: Pick<Login, 'tokenId' | 'serial'>): string =>
+  serial?.slice(0, serialLengthMax) ?? tokenId.replace(grantSuffix, '');
+
+/** What `tokenIdOf` appends to the ID of a signer. */
+const grantSuffix = /:.*/;
 
 /** Undefined if `current` does not accept the credential. */
 export const loginOf = (

@@ -7,7 +7,8 @@ export const reloadSchema = fields({
   added: texts,
   removed: texts,
   changed: texts,
-  /** Ids of the removed tokens and signers. */
+  /** IDs of the new tokens and signers, and of the removed ones. */
+  issued: texts,
   revoked: texts,
   /** Users whose password was changed or removed. */
   newPasswords: texts,

@@ -21,6 +21,11 @@ const newerRules: readonly NewerRule[] = [
     ability: 'schema-rule',
     isIn: ({ tables }) => tables?.schema !== undefined,
   },
+  {
+    option: '--audit-reads',
+    ability: 'audit-reads-rule',
+    isIn: (user) => user.audit_reads !== undefined,
+  },
 ];
 
 /** The rules that a node has to understand in order to enforce these users. */

@@ -22,6 +22,9 @@ export const userLimits = Type.Object({
   libsql_freshness_ms: timeLimit(
     `With the level none, a node whose data is older leaves the read to the leader. Defaults to ${libsqlFreshnessMs}.`,
   ),
+  audit_reads: Type.Optional(
+    Type.Boolean({ description: "Records the user's reads in the audit log, without values." }),
+  ),
 });
 
 export type UserLimits = Readonly<Type.Static<typeof userLimits>>;

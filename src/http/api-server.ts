@@ -29,6 +29,7 @@ import { RequestAuthorizer } from './service/authorize.ts';
 import { ChangeStreams } from './service/change-streams.ts';
 import { DataService } from './service/data-service.ts';
 import { ForwardedRequests } from './service/forwarding.ts';
+import { ReadAudit } from './service/read-audit.ts';
 import type { TransactionLimits } from './service/read-transactions.ts';
 import type { ReadLimits } from './service/reads.ts';
 import { type KillResult, RunningRequests, type SlowRequest } from './service/running-requests.ts';
@@ -130,7 +131,8 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
     doubleQuotedStrings: options.doubleQuotedStrings,
     onSlow: options.onSlow,
   });
-  const authorizer = new RequestAuthorizer(backend, options.doubleQuotedStrings);
+  const readAudit = new ReadAudit(options.audit.record, nowMs);
+  const authorizer = new RequestAuthorizer(backend, options.doubleQuotedStrings, readAudit);
   const recorder = new StatementRecorder(options.doubleQuotedStrings);
   const data = new DataService({
     recorder,
@@ -142,7 +144,7 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
     nowMs,
     onFault,
   });
-  const services = createServices(options, data);
+  const services = createServices(options, data, readAudit);
   const forwarded = new ForwardedRequests({
     auth,
     data,
@@ -195,11 +197,16 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
       data.close();
       bodies.close();
       services.audit.close();
+      readAudit.close();
     },
   };
 };
 
-const createServices = (options: ApiServerOptions, data: DataService): Services => {
+const createServices = (
+  options: ApiServerOptions,
+  data: DataService,
+  readAudit: ReadAudit,
+): Services => {
   const { backend, nowMs, onFault } = options;
   const memory = new MemoryAccount(options.accountBytes);
   const counters = new ApiServerCounters(nowMs);
@@ -247,6 +254,7 @@ const createServices = (options: ApiServerOptions, data: DataService): Services 
     bodies: new RequestBodies(options.bodyBytesMax, nowMs),
     memory,
     audit: new RequestAudit(options.audit, nowMs),
+    readAudit,
     counters,
     readConsoleFile: options.readConsoleFile,
     version: options.version,

@@ -11,6 +11,8 @@ export const abilities = [
   'purge',
   // Since 1.4: `tables.views`.
   'view-rule',
+  // Since 1.4: `audit_reads` in the auth file.
+  'audit-reads-rule',
 ] as const;
 
 export type Ability = (typeof abilities)[number];

@@ -55,6 +55,8 @@ export function* encodeCommandSliced(command: Command): Sliced<Buffer> {
     interactive: interactive && interactiveFields(interactive),
     foreignKeys: command.foreignKeys,
     restrictsDrop: command.restrictsDrop,
+    credentialId: command.credentialId,
+    clientAddress: command.clientAddress,
   };
   return isLong(statements)
     ? yield* encodeProtoSliced(CommandSchema, fields)
@@ -83,7 +85,7 @@ export const decodeCommandHeader = (
 export const decodeCommand = (input: Uint8Array): Command => {
   const message = decodeProtoFields(CommandSchema, input, limits);
   checkFormat('command', message.format);
-  const { idempotency, interactive, foreignKeys } = message;
+  const { idempotency, interactive, foreignKeys, credentialId, clientAddress } = message;
   const { texts, statements } = statementTableFrom(message.statements);
   const command: Mutable<Command> = {
     texts,
@@ -98,6 +100,8 @@ export const decodeCommand = (input: Uint8Array): Command => {
   if (interactive) command.interactive = interactiveFrom(interactive);
   if (foreignKeys !== undefined) command.foreignKeys = foreignKeys;
   if (message.restrictsDrop) command.restrictsDrop = true;
+  if (credentialId !== undefined) command.credentialId = credentialId;
+  if (clientAddress !== undefined) command.clientAddress = clientAddress;
   return command;
 };
 

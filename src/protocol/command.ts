@@ -64,8 +64,18 @@ export const isIdempotencyKey = (text: string): boolean => keyPattern.test(text)
 /** Begins the keys of the empty requests with which a purge evicts expired keys. */
 export const purgeKeyPrefix = 'purge-';
 
+/**
+ * Who sent a write. It has no effect on how the write is applied. Both fields are absent in the
+ * cluster's own writes, and in those of a leader before version 1.4.
+ */
+export interface WriteOrigin {
+  /** The ID of a token or a signer, or the serial of a certificate. Absent for a password. */
+  readonly credentialId?: string | undefined;
+  readonly clientAddress?: string | undefined;
+}
+
 /** The statements of one request, as proposed to the log. */
-export interface Command extends Sql {
+export interface Command extends Sql, WriteOrigin {
   /** Whether the statements run in one transaction. */
   readonly transaction: boolean;
   /** The schema that the statements were authorized for. Only the leader compares it. */

@@ -114,6 +114,8 @@ export interface ForwardRequest extends Sql, SqlOverrides {
   readonly user: string;
   /** Empty unless the user presented a token. */
   readonly tokenId: string;
+  /** Of the client certificate with which the user logged in. */
+  readonly serial?: string | undefined;
   readonly requestId: string;
   readonly clientAddress: string;
   readonly level: Level;
@@ -237,7 +239,7 @@ export function* decodeForwardRequest(input: Uint8Array): Sliced<ForwardRequest>
 /** What a node reads of a request before it passes it to an API server. */
 export type ForwardHeader = Pick<
   ForwardRequest,
-  'kind' | 'user' | 'requestId' | 'clientAddress' | 'transactionId'
+  'kind' | 'user' | 'tokenId' | 'serial' | 'requestId' | 'clientAddress' | 'transactionId'
 >;
 
 /** Decodes the header of an encoded request. Undefined if it is malformed. */

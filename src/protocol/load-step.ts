@@ -1,4 +1,5 @@
 // The log entries that replicate a database file; see docs/internals/formats/load.md.
+import type { WriteOrigin } from './command.ts';
 import { LoadStepSchema } from './generated/load_pb.js';
 import { decodeProto, encodeProto, formatOf, malformedMessage } from './protobuf.ts';
 
@@ -14,7 +15,7 @@ export const loadChunkBytesMax = 1024 * 1024;
 /** Bytes of a load's id. */
 export const loadIdBytes = 16;
 
-interface StepBase {
+interface StepBase extends WriteOrigin {
   /** The load's ID: 16 random bytes. */
   readonly load: Uint8Array;
   /** For the audit log only. */
@@ -68,6 +69,8 @@ export const encodeLoadStep = (step: LoadStep): Buffer =>
 export const decodeLoadStep = (input: Uint8Array): LoadStep => {
   const message = decodeProto(LoadStepSchema, input);
   const { format, load, user, requestId, data, digest, bytes, baseIndex } = message;
+  const { credentialId, clientAddress } = message;
+  const origin = clientAddress === undefined ? {} : { credentialId, clientAddress };
   if (format !== loadFormat) throw malformedMessage(`a load of format ${format}`);
   if (load.length !== loadIdBytes) throw malformedMessage(`a load's id of ${load.length} bytes`);
   const kind = kinds[message.kind - 1];
@@ -81,7 +84,7 @@ export const decodeLoadStep = (input: Uint8Array): LoadStep => {
     case 'database':
       if (digest.length !== digestBytes)
         throw malformedMessage(`a digest of ${digest.length} bytes`);
-      return { kind, load, user, requestId, bytes, digest, baseIndex };
+      return { kind, load, user, requestId, bytes, digest, baseIndex, ...origin };
     case 'lock':
     case 'abandon':
       return { kind, load, user, requestId };

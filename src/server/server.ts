@@ -3,6 +3,7 @@
 // hashing run in other threads and processes.
 
 import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { AuditLog, auditDeadlineMs } from '#audit/audit-log.ts';
 import { authFileRulesOf, parseAuthFile } from '#auth/auth-file.ts';
 import { formCluster } from '#cluster/bootstrap/bootstrap.ts';
@@ -217,8 +218,11 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
 
   // Keep them informed. They get the users and the deny list before they learn that it is ready.
   users.attach(apiServers);
+  let loggedDenied = members.committed.denied;
   const pushDenied = ({ denied }: ClusterRecord): void => {
-    log.info({ audit: 'deny-list', denied: denied.length }, 'the deny list changed');
+    if (!isDeepStrictEqual(denied, loggedDenied))
+      log.info({ audit: 'deny-list', denied: denied.length }, 'the deny list changed');
+    loggedDenied = denied;
     apiServers.broadcast((server) => server.setDenied(denied));
   };
   members.on('commit', pushDenied);

@@ -17,6 +17,7 @@ const reloadedReply: UsersReply = {
     added: [],
     removed: [],
     changed: [],
+    issued: [],
     revoked: [],
     newPasswords: [],
     newRights: [],

@@ -248,6 +248,7 @@ test('a reload reports added, removed and changed users', async (context) => {
     added: ['bob'],
     removed: ['ada'],
     changed: ['root'],
+    issued: [],
     revoked: [],
     newPasswords: [],
     newRights: ['root'],

@@ -1,13 +1,14 @@
 // Describes the writes in archived log entries.
-import type { Command, Value } from '#protocol/command.ts';
+import type { Command, Value, WriteOrigin } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { decodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
 import { decodeMaintenance, isMaintenance } from '#protocol/maintenance-codec.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/types.ts';
+import { quoteString } from '#sql/names.ts';
 
 /** A statement as it was sent, whether or not it succeeded. */
-export interface ArchivedStatement {
+export interface ArchivedStatement extends WriteOrigin {
   readonly sql: string;
   readonly positional: readonly Value[];
   readonly named: readonly (readonly [string, Value])[];
@@ -28,7 +29,9 @@ export interface ArchivedWrite {
 export const writeIn = ({ index, kind, data }: Entry): ArchivedWrite | undefined => {
   if (kind !== 'command') return undefined;
   const { timeMs, command: bytes } = decodeProposal(data);
-  const only = (sql: string) => [{ sql, positional: [], named: [] }];
+  const only = (sql: string, { credentialId, clientAddress }: WriteOrigin = {}) => [
+    { sql, positional: [], named: [], credentialId, clientAddress },
+  ];
   if (isMaintenance(bytes)) {
     const statements = only(decodeMaintenance(bytes) === 'vacuum' ? 'VACUUM' : 'ANALYZE');
     return { index, timeMs, user: '', requestId: '', statements };
@@ -36,7 +39,7 @@ export const writeIn = ({ index, kind, data }: Entry): ArchivedWrite | undefined
   if (isLoadStep(bytes)) {
     const step = decodeLoadStep(bytes);
     if (step.kind !== 'database') return undefined;
-    const statements = only(`-- a load of ${step.bytes} bytes replaces the database`);
+    const statements = only(`-- a load of ${step.bytes} bytes replaces the database`, step);
     return { index, timeMs, user: step.user, requestId: step.requestId, statements };
   }
   const command = decodeCommand(bytes);
@@ -45,5 +48,25 @@ export const writeIn = ({ index, kind, data }: Entry): ArchivedWrite | undefined
   return { index, timeMs, user, requestId, statements: steps.flatMap(statementsOf) };
 };
 
-const statementsOf = ({ texts, statements }: Command): readonly ArchivedStatement[] =>
-  statements.map(({ text, positional, named }) => ({ sql: texts[text] ?? '', positional, named }));
+const statementsOf = ({
+  texts,
+  statements,
+  credentialId,
+  clientAddress,
+}: Command): readonly ArchivedStatement[] =>
+  statements.map(({ text, positional, named }) => ({
+    sql: texts[text] ?? '',
+    positional,
+    named,
+    credentialId,
+    clientAddress,
+  }));
+
+/** A parameter as an SQL literal, for people. */
+export const describeValue = (value: Value): string => {
+  if (typeof value === 'string') return quoteString(value);
+  if (value instanceof Uint8Array) return `x'${Buffer.from(value).toString('hex')}'`;
+  if (typeof value !== 'number') return String(value).toUpperCase();
+  if (!Number.isFinite(value)) return value > 0 ? '9e999' : '-9e999';
+  return /^-?\d+$/.test(String(value)) ? `${value}.0` : String(value);
+};

@@ -43,6 +43,7 @@ const describeUser = (user: UserEntry) => ({
   write_timeout_ms: user.write_timeout_ms ?? null,
   libsql_read_level: user.libsql_read_level ?? 'weak',
   libsql_freshness_ms: user.libsql_freshness_ms ?? null,
+  audit_reads: user.audit_reads ?? false,
 });
 
 const list = userCommand('list')

@@ -3,7 +3,7 @@
 
 import { Command, Option } from '@commander-js/extra-typings';
 import type { TokenEntry } from '#auth/auth-file-schema.ts';
-import { newToken } from '#auth/credentials.ts';
+import { idOfToken, newToken } from '#auth/credentials.ts';
 import { jsonOption } from '#cli/options.ts';
 import { durationIn } from '#command-line/parsers.ts';
 import { CodedError } from '#errors.ts';
@@ -93,8 +93,7 @@ const revoke = userCommand('revoke')
   .argument('<ID>', 'the token or its ID')
   .addHelpText('after', '\nExample: stockade user token revoke 9f86d081884c7d65')
   .action(async (argument, options) => {
-    // Accept the complete token as well as its ID.
-    const tokenId = /^stk_([0-9a-f]{16})_/.exec(argument)?.[1] ?? argument;
+    const tokenId = idOfToken(argument);
     const store = await openUserStore(options);
     await store.edit((users) => {
       const owner = users.find(({ tokens = [] }) => tokens.some((token) => token.id === tokenId));

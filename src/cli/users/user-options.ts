@@ -44,7 +44,9 @@ export const withRuleOptions = <Options extends AuthFileOptions>(command: Comman
       '--libsql-freshness <TIME>',
       'with the level none, how old data may be; empty: 5s',
       parseTimeLimit,
-    );
+    )
+    .option('--audit-reads', 'record its reads in the audit log, without values')
+    .option('--no-audit-reads', 'stop recording them');
 
 type RuleOptions = ReturnType<ReturnType<typeof withRuleOptions<AuthFileOptions>>['opts']>;
 
@@ -87,6 +89,7 @@ export const applyRules = (options: RuleOptions, user: UserEntry): UserEntry => 
     write_timeout_ms: oldWriteMs,
     libsql_read_level: oldLevel,
     libsql_freshness_ms: oldFreshnessMs,
+    audit_reads: oldAuditReads,
     ...rest
   } = user;
   const {
@@ -95,6 +98,7 @@ export const applyRules = (options: RuleOptions, user: UserEntry): UserEntry => 
     writeTimeout = oldWriteMs ?? 0,
     libsqlReadLevel = oldLevel ?? 'weak',
     libsqlFreshness = oldFreshnessMs ?? 0,
+    auditReads = oldAuditReads ?? false,
   } = options;
   const tables = tableRulesFrom(options, oldTables);
   return {
@@ -105,5 +109,6 @@ export const applyRules = (options: RuleOptions, user: UserEntry): UserEntry => 
     ...(writeTimeout === 0 ? {} : { write_timeout_ms: writeTimeout }),
     ...(libsqlReadLevel === 'weak' ? {} : { libsql_read_level: libsqlReadLevel }),
     ...(libsqlFreshness === 0 ? {} : { libsql_freshness_ms: libsqlFreshness }),
+    ...(auditReads ? { audit_reads: true } : {}),
   };
 };

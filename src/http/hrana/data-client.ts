@@ -153,9 +153,10 @@ export class DataClient {
     if (this.startsWithoutForeignKeys) return undefined;
     const isForbidden = this.#caller.principal()?.tables?.mayDisableForeignKeys === false;
     if (!isForbidden) return undefined;
-    this.#caller.recordDenial('permission_denied');
     const message = 'The table rules of this user do not let it turn foreign keys off';
-    return failureOf(refused('permission_denied', message));
+    const refusal = refused('permission_denied', message);
+    this.#caller.recordDenial(refusal);
+    return failureOf(refusal);
   }
 
   /** Check it between steps and call `yieldTurn`, so that a long request does not stall others. */

@@ -1,5 +1,5 @@
 // Writes logins, denials and administrative requests to the audit log. Writes to the database are
-// not audited here: the Raft log holds each of them with its user and request id.
+// not audited here: the Raft log holds each of them with its user, credential and address.
 
 import type { FastifyRequest } from 'fastify';
 import { type AuditEvent, EventAggregator } from '#audit/audit-event.ts';
@@ -51,15 +51,26 @@ export class RequestAudit {
     this.#timer = setInterval(() => this.#aggregator.flush(), flushIntervalMs).unref();
   }
 
-  /** Records a denial. Repeated denials are summarized. */
-  recordDenial(request: FastifyRequest, code: ErrorCode, user: string): void {
+  /**
+   * Records a denial. Repeated denials are summarized.
+   *
+   * @param details the ID of a token that was rejected, or what a rule forbids
+   */
+  recordDenial(
+    request: FastifyRequest,
+    code: ErrorCode,
+    user: string,
+    details: Pick<AuditEvent, 'token' | 'detail'> = {},
+  ): void {
     const { login, route, connection } = request.state;
     if (request.state.audited === 'nothing') request.state.audited = 'denial';
     // A rate-limited client tries other names, so only its address identifies it.
     const userKey = code === 'too_many_attempts' ? '' : user;
     // A denied query must not hide a denied backup.
     const actionKey = code === 'permission_denied' ? `${request.method} ${route}` : '';
-    this.#aggregator.add(`${code} ${actionKey} ${userKey} ${sourceOf(connection.address)}`, {
+    const cause = { ...tokenOf(login), ...details };
+    const key = [code, actionKey, userKey, sourceOf(connection.address), cause.token, cause.detail];
+    this.#aggregator.add(key.join(' '), {
       event: 'denied',
       requestId: request.id,
       ...(user === '' ? {} : { user }),
@@ -67,6 +78,7 @@ export class RequestAudit {
       address: connection.address,
       action: describeAction(request),
       code,
+      ...cause,
     });
   }
 
@@ -107,7 +119,7 @@ export class RequestAudit {
 
   /** Records the outcome of an administrative request, or a denial that came after `admit`. */
   recordOutcome(request: FastifyRequest, status: number): void {
-    const { audited, errorCode, user, subject } = request.state;
+    const { audited, errorCode, user, login, subject } = request.state;
     if (audited === 'administration') {
       void this.#record({
         event: 'administered',
@@ -117,6 +129,7 @@ export class RequestAudit {
         status,
         ...(errorCode === undefined ? {} : { code: errorCode }),
         ...(subject === '' ? {} : { detail: subject.slice(0, subjectCharactersMax) }),
+        ...tokenOf(login),
       });
     } else if (status === 403 && audited === 'nothing') {
       this.recordDenial(request, errorCode ?? 'permission_denied', user);
@@ -144,7 +157,12 @@ const describeAction = (request: FastifyRequest): string =>
   `${request.method} ${loggedPath(request)}`;
 
 const describeCredential = (login: Login): string =>
-  [login.by, credentialIdOf(login), login.serial, login.subject].filter(Boolean).join(' ');
+  [login.by, credentialIdOf(login), login.subject].filter(Boolean).join(' ');
+
+const tokenOf = (login: Login | undefined): Pick<AuditEvent, 'token'> => {
+  const token = login === undefined ? '' : credentialIdOf(login);
+  return token === '' ? {} : { token };
+};
 
 const loginEvent = ({ id, state }: FastifyRequest, login: Login): AuditEvent => ({
   event: 'login',
@@ -152,6 +170,7 @@ const loginEvent = ({ id, state }: FastifyRequest, login: Login): AuditEvent => 
   user: login.principal.name,
   by: describeCredential(login),
   address: state.connection.address,
+  ...tokenOf(login),
 });
 
 const auditFailed = (): CodedError =>

@@ -3,6 +3,7 @@
 
 import type { FastifyRequest } from 'fastify';
 import type { Auth } from '#auth/auth.ts';
+import { parseBearerToken } from '#auth/credentials.ts';
 import { type Login, loginOf, type Principal } from '#auth/principal.ts';
 import type { ErrorCode } from '#errors.ts';
 import { type ErrorResponse, errorResponse } from '#http/error-response.ts';
@@ -57,18 +58,21 @@ export const callerOf = (
   const { state, server, socket } = request;
   const { login } = state;
   invariant(login !== undefined, 'handlers must run after authentication');
-  let isDenialRecorded = false;
+  // All statements of a pipeline may fail for one reason.
+  let recordedMessage: string | undefined;
   return {
     user: state.user,
     tokenId: login.tokenId,
+    serial: login.serial,
     address: state.connection.address,
     requestId: id,
     connection: socket,
     charge,
     principal: () => currentPrincipal(request, login),
-    recordDenial: (code) => {
-      if (!isDenialRecorded) server.services.audit.recordDenial(request, code, state.user);
-      isDenialRecorded = true;
+    recordDenial: ({ code, message }) => {
+      if (message === recordedMessage) return;
+      recordedMessage = message;
+      server.services.audit.recordDenial(request, code, state.user, { detail: message });
     },
   };
 };
@@ -148,8 +152,10 @@ export class Authenticator {
     const decision = await auth.authenticate(header, connection.address, request.socket);
     connections.setStage(connection, 'established');
     if (decision.kind === 'authenticated') return decision.login;
-    if (decision.kind === 'rejected')
-      throw this.#deny(request, decision.user, unauthenticated, decision.reason);
+    if (decision.kind === 'rejected') {
+      const token = parseBearerToken(header)?.id;
+      throw this.#deny(request, decision.user, unauthenticated, decision.reason, token);
+    }
     const response = errorResponse(
       'too_many_attempts',
       tooManyAttempts,
@@ -185,9 +191,11 @@ export class Authenticator {
     user: string,
     response: ErrorResponse,
     reason?: string,
+    rejectedToken?: string,
   ): HttpError {
     const { onDenied, alwaysUnauthorized } = this.#options;
-    request.server.services.audit.recordDenial(request, response.code, user);
+    const details = rejectedToken === undefined ? {} : { token: rejectedToken };
+    request.server.services.audit.recordDenial(request, response.code, user, details);
     onDenied({
       requestId: request.id,
       address: request.state.connection.address,

@@ -15,6 +15,7 @@ import { parametersFrom, type QueryParameters } from '#http/query-parameters.ts'
 import type { WriteQueue } from '#http/queue/write-queue.ts';
 import type { ChangeStreams } from '#http/service/change-streams.ts';
 import type { DataService } from '#http/service/data-service.ts';
+import type { ReadAudit } from '#http/service/read-audit.ts';
 import { invariant } from '#invariant.ts';
 import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
 import type { RequestAudit } from './audit.ts';
@@ -70,6 +71,7 @@ export interface Services {
   readonly bodies: RequestBodies;
   readonly memory: MemoryAccount;
   readonly audit: RequestAudit;
+  readonly readAudit: ReadAudit;
   readonly counters: ApiServerCounters;
   /** Reads a built file of the web console, such as `index.html`. */
   readonly readConsoleFile: (name: string) => Promise<string>;

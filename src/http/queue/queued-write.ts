@@ -1,4 +1,5 @@
 // Queued writes, and how those of one user are merged into a single data request.
+import { credentialIdOf } from '#auth/principal.ts';
 import type { Applied, ErrorCode } from '#errors.ts';
 import type { Caller } from '#http/service/caller.ts';
 import { type SqlRequest, TextTable } from '#http/service/data-request.ts';
@@ -43,7 +44,7 @@ const needsOwnRequest = ({ atomic, texts }: QueuedWrite): boolean =>
 const mayChangeSchema = /\b(?:create|drop|alter)\b/i;
 
 /**
- * Returns how many writes at the head of the queue form the next batch. A batch has one user, so
+ * Returns how many writes at the head of the queue are written next. They have one user, so
  * that no statement runs under another user's name.
  */
 export const batchLength = (waiting: readonly NumberedWrite[], limits: BatchLimits): number => {
@@ -63,6 +64,28 @@ export const batchLength = (waiting: readonly NumberedWrite[], limits: BatchLimi
     if (write.texts.some((text) => mayChangeSchema.test(text))) break;
   }
   return length;
+};
+
+/**
+ * Splits writes into batches with one address and one credential, which their log entry records.
+ * Only the writes of one address keep their order. Otherwise, two clients that take turns would
+ * need an entry for each write.
+ */
+export const splitByOrigin = (writes: readonly NumberedWrite[]): readonly NumberedWrite[][] => {
+  const batches: NumberedWrite[][] = [];
+  const latestByAddress = new Map<string, { credentialId: string; batch: NumberedWrite[] }>();
+  for (const numbered of writes) {
+    const { caller } = numbered.write;
+    const credentialId = credentialIdOf(caller);
+    const latest = latestByAddress.get(caller.address);
+    if (latest?.credentialId === credentialId) latest.batch.push(numbered);
+    else {
+      const batch = [numbered];
+      batches.push(batch);
+      latestByAddress.set(caller.address, { credentialId, batch });
+    }
+  }
+  return batches;
 };
 
 const mergeWrites = (batch: readonly NumberedWrite[]): Sql => {
@@ -97,11 +120,12 @@ export const createBatchRequest = (
 export const callerOfBatch = (batch: readonly NumberedWrite[]): Caller => {
   const [first, ...others] = batch.map(({ write }) => write.caller);
   invariant(first !== undefined, 'a batch must not be empty');
-  const { user, tokenId, address, requestId } = first;
+  const { user, tokenId, serial, address, requestId } = first;
   const mayWrite = (caller: Caller): boolean => caller.principal()?.may('execute') === true;
   return {
     user,
     tokenId,
+    serial,
     address,
     requestId,
     principal: () => (others.every(mayWrite) ? first.principal() : undefined),

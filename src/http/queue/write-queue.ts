@@ -1,6 +1,6 @@
-// The queue behind `?queue`. Writes are accepted immediately and executed in order, one batch at a
-// time. A failure is recorded by sequence number and does not stop the queue. As in rqlite, the
-// queue is in memory only and is lost if the process dies.
+// The queue behind `?queue`. Writes are accepted immediately and executed one batch at a time, in
+// order for each address. A failure is recorded by sequence number and does not stop the queue. As
+// in rqlite, the queue is in memory only and is lost if the process dies.
 
 import type { QueueSettings } from '#config/settings.ts';
 import { CodedError } from '#errors.ts';
@@ -31,6 +31,7 @@ import {
   type NumberedWrite,
   type QueuedWrite,
   type QueueFault,
+  splitByOrigin,
 } from './queued-write.ts';
 
 /** A queued write that was not executed, or had a failed statement. */
@@ -66,8 +67,10 @@ export class WriteQueue {
   #pendingWrites: NumberedWrite[] = [];
   /** Writes that wait for space in the queue, in order. */
   #waiters: Waiter[] = [];
-  /** The rest of the batch that is being written. */
-  #running: readonly NumberedWrite[] = [];
+  /** The writes that have left `#pendingWrites` and are not completed, in order. */
+  #running: NumberedWrite[] = [];
+  /** The outcomes of those that wait for an earlier one. */
+  readonly #outcomes = new Map<NumberedWrite, QueueFault | undefined>();
   #nextSequence: bigint;
   #writtenSequence = 0n;
   #failures: QueueFailure[] = [];
@@ -188,9 +191,8 @@ export class WriteQueue {
     this.#isDraining = true;
     const limits = { writes: this.settings.batch, bytes: queueBatchBytesMax };
     while (this.#pendingWrites.length > 0) {
-      const batch = this.#pendingWrites.splice(0, batchLength(this.#pendingWrites, limits));
-      this.#running = batch;
-      await this.#write(batch);
+      this.#running = this.#pendingWrites.splice(0, batchLength(this.#pendingWrites, limits));
+      for (const batch of splitByOrigin(this.#running)) await this.#write(batch);
       this.#admitWaiters();
     }
     this.#isDraining = false;
@@ -203,15 +205,25 @@ export class WriteQueue {
       for (const write of batch) await this.#write([write]);
       return;
     }
-    this.#running = this.#running.slice(batch.length);
     let from = 0;
     for (const entry of batch) {
       const to = from + entry.write.statements.length;
-      this.#completeWrite(
+      this.#outcomes.set(
         entry,
         outcome.kind === 'failed' ? outcome.fault : faultBetween(outcome.faults, from, to),
       );
       from = to;
+    }
+    this.#completeInOrder();
+  }
+
+  /** A client that waits for a write relies on all earlier writes being done too. */
+  #completeInOrder(): void {
+    for (let first = this.#running[0]; first !== undefined; first = this.#running[0]) {
+      if (!this.#outcomes.has(first)) return;
+      this.#running.shift();
+      this.#completeWrite(first, this.#outcomes.get(first));
+      this.#outcomes.delete(first);
     }
   }
 

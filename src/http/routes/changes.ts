@@ -3,7 +3,7 @@ import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import * as Type from 'typebox';
 import { textOf } from '#http/openapi/schemas.ts';
-import { callerOf } from '#http/plugins/auth.ts';
+import { callerOf, principalOf } from '#http/plugins/auth.ts';
 import { sendStream } from '#http/plugins/responses.ts';
 import { querySchema } from '#http/query-parameters.ts';
 
@@ -49,6 +49,11 @@ const streamChanges = async (request: FastifyRequest, reply: FastifyReply): Prom
     history: state.parameters.history,
     tables: state.parameters.tables,
   });
+  if (principalOf(request).limits.audit_reads === true)
+    request.server.services.readAudit.recordSubscription(
+      callerOf(request),
+      state.parameters.tables,
+    );
   // The server tolerates half-closed connections, but here that means the subscriber has left.
   const disconnect = (): void => {
     socket.destroy();

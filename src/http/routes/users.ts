@@ -47,9 +47,11 @@ const denialSchema = closedObject({
   requestId: optionalText,
   user: optionalText,
   by: optionalText,
+  token: optionalText,
   address: optionalText,
   action: optionalText,
   code: optionalText,
+  detail: optionalText,
   repeated: Type.Optional(count()),
 });
 

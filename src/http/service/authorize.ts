@@ -29,6 +29,7 @@ import { parameterize } from '#sql/parameterize.ts';
 import { AuthorizationCache, dependsOnOrder, type UserResults } from './authorization-cache.ts';
 import { denied, requirePermission } from './caller.ts';
 import { accepted, type SqlRequest, TextTable } from './data-request.ts';
+import type { ReadAudit } from './read-audit.ts';
 import type { RunningRequest, RunningSql } from './running-requests.ts';
 
 /** With `snapshot`, the statements are authorized for the schema that it has. */
@@ -65,15 +66,17 @@ interface Analysis extends Sql {
 export class RequestAuthorizer {
   readonly #backend: Backend;
   readonly #doubleQuotedStrings: boolean;
+  readonly #readAudit: ReadAudit | undefined;
   readonly #cache = new AuthorizationCache();
   /** Requests that were authorized from the cache, and those that were not. */
   hits = 0;
   misses = 0;
 
   /** @param doubleQuotedStrings the setting `compat.doubleQuotedStrings` */
-  constructor(backend: Backend, doubleQuotedStrings = false) {
+  constructor(backend: Backend, doubleQuotedStrings = false, readAudit?: ReadAudit) {
     this.#backend = backend;
     this.#doubleQuotedStrings = doubleQuotedStrings;
+    this.#readAudit = readAudit;
   }
 
   /** Forgets the caller's results for schemas older than this one. */
@@ -94,7 +97,12 @@ export class RequestAuthorizer {
     const analysis = request.statements.some(hasValues)
       ? this.#analyze(running, request, options)
       : this.#analyzeWithParameters(running, options);
-    return andThen(analysis, (done) => applyRights(running, done, options));
+    return andThen(analysis, (done) => {
+      const sql = applyRights(running, done, options);
+      if (running.auditsReads && request.kind !== 'describe')
+        this.#readAudit?.recordStatements(running.caller, done.texts, done.results);
+      return sql;
+    });
   }
 
   /** The same for a read-only transaction. The cache serves it until the schema changes. */

@@ -1,7 +1,7 @@
 // On whose behalf work is done. Rights are never copied from a login: they are looked up at each
 // step, so that work ends with the credential, the address rule or the permission that allowed it.
 import type { Permission, Principal } from '#auth/principal.ts';
-import { CodedError, type ErrorCode } from '#errors.ts';
+import { CodedError } from '#errors.ts';
 import type { Charge } from '#http/memory-account.ts';
 
 /** The client's connection. A socket satisfies this interface. */
@@ -16,13 +16,15 @@ export interface Caller {
   readonly user: string;
   /** Empty unless the user presented a token. */
   readonly tokenId: string;
+  /** Of the client certificate with which the user logged in. */
+  readonly serial?: string | undefined;
   /** The client's IP address. */
   readonly address: string;
   readonly requestId: string;
   /** The user's rights at this moment; undefined once the credential is no longer accepted. */
   readonly principal: () => Principal | undefined;
   /** Writes a denial to the audit log. */
-  readonly recordDenial: (code: ErrorCode) => void;
+  readonly recordDenial: (error: Pick<CodedError, 'code' | 'message'>) => void;
   /** Absent if the work does not depend on the client waiting for it. */
   readonly connection?: ClientConnection;
   /** Absent if the memory of the work is bounded otherwise, as that of the write queue is. */
@@ -55,7 +57,7 @@ export const checkAccess = (caller: Caller, permissions: readonly Permission[]):
   try {
     requireAccess(caller, permissions);
   } catch (error) {
-    if (error instanceof CodedError) caller.recordDenial(error.code);
+    if (error instanceof CodedError) caller.recordDenial(error);
     throw error;
   }
 };

@@ -137,8 +137,12 @@ export class ChangeStreams {
         }
         const principal = request.caller.principal();
         if (principal?.may('changes') !== true) {
-          request.caller.recordDenial('unauthenticated');
-          throw new CodedError('unauthenticated', 'the login has changed or expired; reconnect');
+          const error = new CodedError(
+            'unauthenticated',
+            'the login has changed or expired; reconnect',
+          );
+          request.caller.recordDenial(error);
+          throw error;
         }
         if (after < batch.droppedIndex) throw noLongerRetained(batch.droppedIndex);
         const text = batch.entries

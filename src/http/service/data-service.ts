@@ -5,7 +5,7 @@
 //   size and memory                    `RunningRequests.admit`, `WaitingWrites.admit`
 //   SQL sandbox and table rules        `RequestAuthorizer.authorize`
 //   time limits                        reads.ts and writes.ts, from the caller's current rules
-//   audit                              `DataService.run`
+//   audit                              `DataService.run`; reads in `RequestAuthorizer.authorize`
 //
 // test/e2e/security/controls.test.ts runs each control against each protocol.
 
@@ -56,7 +56,7 @@ import {
   type StepServices,
 } from './transaction-steps.ts';
 import { WaitingWrites } from './waiting-writes.ts';
-import { proposeLoadStep, write } from './writes.ts';
+import { originOf, proposeLoadStep, write } from './writes.ts';
 
 export interface DataServiceOptions {
   readonly backend: Backend;
@@ -174,7 +174,7 @@ export class DataService {
 
   async #fail(caller: Caller, thrown: unknown): Promise<never> {
     const error = thrown instanceof CodedError ? thrown : this.#internalError(caller, thrown);
-    if (isDenial(error.code)) caller.recordDenial(error.code);
+    if (isDenial(error.code)) caller.recordDenial(error);
     if (error.code === 'killed') caller.killedBy = error;
     // A refusal may need no I/O, and a long series of them must not stall other requests.
     await nextTurn();
@@ -225,7 +225,7 @@ export class DataService {
     if (isTransactionStep(request.kind)) return runTransactionStep(this.#steps, running);
     if (request.kind === 'load-step') {
       running.enter('proposed');
-      return proposeLoadStep(backend, caller, request.step);
+      return proposeLoadStep(backend, caller, { ...request.step, ...originOf(caller) });
     }
     if (!hasSql(running)) {
       return andThen(awaitLevel(backend, running, level), ({ error }) => {

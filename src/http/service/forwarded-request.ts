@@ -38,6 +38,7 @@ export const messageOf = (
     level,
     user: caller.user,
     tokenId: caller.tokenId,
+    serial: caller.serial,
     requestId: caller.requestId,
     clientAddress: caller.address,
     timeoutMs: Math.max(1, Math.ceil(timeoutMs)),

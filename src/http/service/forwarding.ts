@@ -242,10 +242,11 @@ export class ForwardedRequests {
   }
 
   #callerOf(message: ForwardRequest, charge: Charge): Caller {
-    const { user, tokenId, requestId, clientAddress: address } = message;
+    const { user, tokenId, serial, requestId, clientAddress: address } = message;
     return {
       user,
       tokenId,
+      serial,
       address,
       requestId,
       principal: () => this.#options.auth.currentPrincipal(user, tokenId, address),

@@ -85,6 +85,11 @@ export class RunningRequest implements JobSignal {
     return this.state === 'proposed' || (this.state === 'forwarded' && !this.isReadOnly);
   }
 
+  /** Whether its user had the rule `audit_reads` at the last check. */
+  get auditsReads(): boolean {
+    return this.#principal?.limits.audit_reads === true;
+  }
+
   /** Begins the next step, and returns the rights for it. @throws CodedError if there are none */
   enter(state: RunningQuery['state']): Principal {
     const principal = this.checkAccess();

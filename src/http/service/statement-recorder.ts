@@ -64,13 +64,13 @@ const variations: readonly (readonly [RegExp, string])[] = [
 const copyOf = (text: string): string => Buffer.from(text).toString();
 
 /** The authorizer may end a text with a NUL and an error message, which can quote a value. */
-const recordedError = /\0.*/s;
+export const withoutRecordedError = (text: string): string => text.replace(/\0.*/s, '…');
 
 /** Redacts a text, and gives the calls of one statement the same form. */
 const normalize = (text: string, hidesDoubleQuoted: boolean): string => {
   const line = variations.reduce(
     (result, [pattern, replacement]) => result.replace(pattern, replacement),
-    redactSql(text.replace(recordedError, '…'), hidesDoubleQuoted, scannedCharactersMax),
+    redactSql(withoutRecordedError(text), hidesDoubleQuoted, scannedCharactersMax),
   );
   const isLong = line.length > statementCharactersMax;
   return copyOf(isLong ? `${line.slice(0, statementCharactersMax)}…` : line);

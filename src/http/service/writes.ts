@@ -1,12 +1,12 @@
 // Submits an authorized write to the leader's sequencer, and interprets its outcome.
 
 import { createHash } from 'node:crypto';
-import type { Principal } from '#auth/principal.ts';
+import { credentialIdOf, type Principal } from '#auth/principal.ts';
 import { CodedError } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
 import { loadStepDeadlineMs, proposeDeadlineMs, vacuumDeadlineMs } from '#http/limits.ts';
 import { inSlices } from '#http/time-slices.ts';
-import type { Idempotency } from '#protocol/command.ts';
+import type { Idempotency, WriteOrigin } from '#protocol/command.ts';
 import { encodeCommandSliced } from '#protocol/command-codec.ts';
 import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
@@ -107,13 +107,19 @@ export const proposeLoadStep = async (
   return resultOfProposal(reply);
 };
 
+/** What the log records about the sender of a write. */
+export const originOf = (caller: Caller): WriteOrigin => ({
+  credentialId: credentialIdOf(caller) || undefined,
+  clientAddress: caller.address,
+});
+
 /**
  * Encodes what was authorized, which may differ from what was sent.
  *
  * @throws CodedError `bad_request` for a lone surrogate, or if a limit of the codec is exceeded
  */
 export const commandOf = (
-  { user, requestId }: Caller,
+  caller: Caller,
   sql: Pick<AuthorizedSql, 'texts' | 'statements' | 'schemaIndex' | 'access'>,
   {
     transaction = false,
@@ -121,8 +127,10 @@ export const commandOf = (
     restrictsDrop,
   }: Pick<SqlRequest, 'transaction' | 'foreignKeys' | 'restrictsDrop'>,
   idempotency?: Idempotency,
-): Buffer | Promise<Buffer> =>
-  inSlices(
+): Buffer | Promise<Buffer> => {
+  const { user, requestId } = caller;
+  const { credentialId, clientAddress } = originOf(caller);
+  return inSlices(
     user,
     encodeCommandSliced({
       texts: sql.texts,
@@ -135,8 +143,11 @@ export const commandOf = (
       foreignKeys,
       restrictsDrop,
       idempotency,
+      credentialId,
+      clientAddress,
     }),
   );
+};
 
 /** The inputs for choosing the time limit of a write. */
 export const timeoutsOf = (

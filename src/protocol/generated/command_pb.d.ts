@@ -56,6 +56,8 @@ export interface Command {
   interactive: Interactive | null;
   foreignKeys?: boolean;
   restrictsDrop?: boolean;
+  credentialId?: string;
+  clientAddress?: string;
 }
 
 export declare const CommandSchema: Schema<Command>;

@@ -141,6 +141,16 @@ const descriptor = {
          "oneof": [
           "restrictsDrop"
          ]
+        },
+        "_credentialId": {
+         "oneof": [
+          "credentialId"
+         ]
+        },
+        "_clientAddress": {
+         "oneof": [
+          "clientAddress"
+         ]
         }
        },
        "fields": {
@@ -195,6 +205,22 @@ const descriptor = {
          "type": "bool",
          "id": 15,
          "protoName": "restricts_drop",
+         "options": {
+          "proto3_optional": true
+         }
+        },
+        "credentialId": {
+         "type": "string",
+         "id": 12,
+         "protoName": "credential_id",
+         "options": {
+          "proto3_optional": true
+         }
+        },
+        "clientAddress": {
+         "type": "string",
+         "id": 13,
+         "protoName": "client_address",
          "options": {
           "proto3_optional": true
          }

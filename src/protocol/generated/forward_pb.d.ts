@@ -22,6 +22,7 @@ export interface ForwardRequest {
   tokenId: string;
   claim: BatonClaim | null;
   restrictsDrop?: boolean;
+  serial?: string;
 }
 
 export declare const ForwardRequestSchema: Schema<ForwardRequest>;
@@ -44,6 +45,8 @@ export interface ForwardHeader {
   requestId: string;
   clientAddress: string;
   transactionId: string;
+  tokenId: string;
+  serial?: string;
 }
 
 export declare const ForwardHeaderSchema: Schema<ForwardHeader>;
@@ -105,6 +108,8 @@ export interface Command {
   interactive: Interactive | null;
   foreignKeys?: boolean;
   restrictsDrop?: boolean;
+  credentialId?: string;
+  clientAddress?: string;
 }
 
 export interface Maintenance {

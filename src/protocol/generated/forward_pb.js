@@ -21,6 +21,11 @@ const descriptor = {
          "oneof": [
           "restrictsDrop"
          ]
+        },
+        "_serial": {
+         "oneof": [
+          "serial"
+         ]
         }
        },
        "fields": {
@@ -119,6 +124,13 @@ const descriptor = {
          "options": {
           "proto3_optional": true
          }
+        },
+        "serial": {
+         "type": "string",
+         "id": 22,
+         "options": {
+          "proto3_optional": true
+         }
         }
        },
        "nested": {
@@ -173,6 +185,13 @@ const descriptor = {
        }
       },
       "ForwardHeader": {
+       "oneofs": {
+        "_serial": {
+         "oneof": [
+          "serial"
+         ]
+        }
+       },
        "fields": {
         "kind": {
          "type": "ForwardRequest.Kind",
@@ -196,6 +215,18 @@ const descriptor = {
          "type": "string",
          "id": 16,
          "protoName": "transaction_id"
+        },
+        "tokenId": {
+         "type": "string",
+         "id": 19,
+         "protoName": "token_id"
+        },
+        "serial": {
+         "type": "string",
+         "id": 22,
+         "options": {
+          "proto3_optional": true
+         }
         }
        }
       },
@@ -374,6 +405,16 @@ const descriptor = {
          "oneof": [
           "restrictsDrop"
          ]
+        },
+        "_credentialId": {
+         "oneof": [
+          "credentialId"
+         ]
+        },
+        "_clientAddress": {
+         "oneof": [
+          "clientAddress"
+         ]
         }
        },
        "fields": {
@@ -428,6 +469,22 @@ const descriptor = {
          "type": "bool",
          "id": 15,
          "protoName": "restricts_drop",
+         "options": {
+          "proto3_optional": true
+         }
+        },
+        "credentialId": {
+         "type": "string",
+         "id": 12,
+         "protoName": "credential_id",
+         "options": {
+          "proto3_optional": true
+         }
+        },
+        "clientAddress": {
+         "type": "string",
+         "id": 13,
+         "protoName": "client_address",
          "options": {
           "proto3_optional": true
          }

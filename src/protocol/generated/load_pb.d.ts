@@ -12,6 +12,8 @@ export interface LoadStep {
   requestId: string;
   data: Uint8Array;
   baseIndex: number;
+  credentialId?: string;
+  clientAddress?: string;
 }
 
 export declare const LoadStepSchema: Schema<LoadStep>;

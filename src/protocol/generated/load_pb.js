@@ -15,6 +15,18 @@ const descriptor = {
        }
       },
       "LoadStep": {
+       "oneofs": {
+        "_credentialId": {
+         "oneof": [
+          "credentialId"
+         ]
+        },
+        "_clientAddress": {
+         "oneof": [
+          "clientAddress"
+         ]
+        }
+       },
        "fields": {
         "format": {
          "type": "uint32",
@@ -53,6 +65,22 @@ const descriptor = {
          "type": "uint64",
          "id": 9,
          "protoName": "base_index"
+        },
+        "credentialId": {
+         "type": "string",
+         "id": 10,
+         "protoName": "credential_id",
+         "options": {
+          "proto3_optional": true
+         }
+        },
+        "clientAddress": {
+         "type": "string",
+         "id": 11,
+         "protoName": "client_address",
+         "options": {
+          "proto3_optional": true
+         }
         }
        }
       }

@@ -4,13 +4,14 @@
 
 import type { AuditEvent } from '#audit/audit-event.ts';
 import type { AuditLog } from '#audit/audit-log.ts';
+import { credentialIdOf } from '#auth/principal.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import { errorResponse, renderErrorBody } from '#http/error-response.ts';
 import type { NodeName } from '#identity/names.ts';
 import { encodeForwardReply, type ForwardHeader, isReadOnly } from '#protocol/forward.ts';
 import type { CallResponse } from '#transport/transport.ts';
 
-/** Users recorded by name, per node and interval. A hostile node can invent any number. */
+/** Users and tokens recorded by name, per node and interval. A hostile node can invent any. */
 const usersMax = 16;
 const textLengthMax = 64;
 
@@ -22,6 +23,10 @@ const replicaWriteRefusal = errorResponse(
   'no',
 );
 
+type Sender = Pick<AuditEvent, 'user' | 'token'>;
+
+const keyOf = ({ user, token }: Sender): string => `${user} ${token}`;
+
 interface Tally {
   readonly event: AuditEvent;
   repeated: number;
@@ -31,7 +36,7 @@ export class ForwardedWrites {
   readonly #members: Members;
   readonly #audit: Pick<AuditLog, 'record'>;
   readonly #replicaWrites: boolean;
-  /** By node, then by user, since the last flush. */
+  /** By node, then by user and token, since the last flush. */
   readonly #tallies = new Map<NodeName, Map<string, Tally>>();
 
   constructor(members: Members, audit: Pick<AuditLog, 'record'>, replicaWrites: boolean) {
@@ -52,7 +57,9 @@ export class ForwardedWrites {
       ...(isAllowed ? {} : { code: replicaWriteRefusal.code }),
     };
     const details = { action: kind, requestId, address: printable(header.clientAddress) };
-    this.#record(from, printable(header.user), event, details);
+    const token = printable(credentialIdOf(header));
+    const sender = { user: printable(header.user), ...(token !== '' && { token }) };
+    this.#record(from, sender, event, details);
     if (isAllowed) return undefined;
     return encodeForwardReply({
       status: replicaWriteRefusal.status,
@@ -76,14 +83,15 @@ export class ForwardedWrites {
     if (events.length > 0) this.#audit.record(events);
   }
 
-  #record(from: NodeName, name: string, event: AuditEvent, details: Partial<AuditEvent>): void {
+  #record(from: NodeName, sender: Sender, event: AuditEvent, details: Partial<AuditEvent>): void {
     const users = this.#tallies.get(from) ?? new Map<string, Tally>();
     this.#tallies.set(from, users);
-    const user = users.has(name) || users.size < usersMax ? name : '(other users)';
-    const tally = users.get(user);
+    const named =
+      users.has(keyOf(sender)) || users.size < usersMax ? sender : { user: '(other users)' };
+    const tally = users.get(keyOf(named));
     if (tally === undefined) {
-      users.set(user, { event: { ...event, user }, repeated: 0 });
-      this.#audit.record([{ ...event, user, ...details }]);
+      users.set(keyOf(named), { event: { ...event, ...named }, repeated: 0 });
+      this.#audit.record([{ ...event, ...named, ...details }]);
     } else tally.repeated += 1;
   }
 }

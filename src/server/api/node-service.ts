@@ -28,8 +28,8 @@ export interface NodeServiceParts {
   readonly node: RaftNode;
   readonly apiServers: ApiServers;
   readonly users: Pick<NodeUsers, 'reload' | 'text'>;
-  readonly audit: Pick<AuditLog, 'record' | 'state' | 'recentDenials'>;
   readonly logSink: Pick<LogSink, 'droppedLines'>;
+  readonly audit: Pick<AuditLog, 'record' | 'countDroppedRead' | 'state' | 'recentDenials'>;
   readonly permits: Permits;
   /** Work is running that may take much memory or temporary space. */
   readonly onSlowWork: () => void;

@@ -11,7 +11,7 @@ import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
 
-const newerRules = [['--views', 'totals'], ['--schema']];
+const newerRules = [['--views', 'totals'], ['--schema'], ['--audit-reads']];
 
 test(
   'a new rule needs every member, and then keeps older nodes out',

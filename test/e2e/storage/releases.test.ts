@@ -55,7 +55,10 @@ for (const name of readdirSync(releases)) {
 
     await t.test('its archive is listed, verified and restored', async () => {
       const store = ['--store', join(root, 'backups.json')];
-      assert.match(await succeed('history', ...store), /admin {2}CREATE TABLE logged/);
+      assert.match(
+        await succeed('history', ...store),
+        /admin {2}(?:- {2}127\.0\.0\.1 {2})?CREATE TABLE logged/,
+      );
       await succeed('backups', 'verify', ...store);
       await succeed('restore', ...store, '--output', join(root, 'restored.sqlite'));
       assert.equal(contentHashOf(join(root, 'restored.sqlite')), expected.content);

@@ -8,6 +8,7 @@ import { auditCommand } from './audit-command.ts';
 import { backupsCommand } from './backups/backups-command.ts';
 import { historyCommand } from './backups/history-command.ts';
 import { restoreCommand } from './backups/restore-command.ts';
+import { undoCommand } from './backups/undo-command.ts';
 import { certificatesCommands } from './certificates-commands.ts';
 import { checkCommand } from './check/check-command.ts';
 import { fileCommands } from './client/file-commands.ts';
@@ -59,6 +60,7 @@ export const commands: readonly CommandUnknownOpts[] = [
   backupsCommand,
   historyCommand,
   purgeCommand,
+  undoCommand,
   importCommand,
   ...maintenanceCommands,
   topCommand,

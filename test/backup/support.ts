@@ -28,6 +28,7 @@ import {
   dataOf,
   effects,
   requestOf,
+  resultsText,
   type TestStatement,
   temporaryDirectory,
 } from '#test/db/support.ts';
@@ -63,6 +64,7 @@ export const startSqlite: StartSqliteJob = ({ directory }) => {
       startReplay: async (request) => service.startReplay(request),
       apply: async (request) => service.apply(request),
       finishReplay: async () => service.finishReplay(),
+      writeUndo: async (request) => service.writeUndo(request),
       convert: async (request) => service.convert(request),
     },
     stop: async () => undefined,
@@ -93,6 +95,8 @@ export class ArchivedDatabase {
   };
   /** Entries that `archive` has not stored yet. */
   readonly pending: Entry[] = [];
+  /** The results of the last write, as JSON text. */
+  lastResults = '';
   readonly #t: TestContext;
   readonly #writer: Writer;
   readonly #segments: SegmentWriter;
@@ -148,6 +152,7 @@ export class ArchivedDatabase {
     const [result] = this.#writer.execute({ term: 1, firstIndex: index, requests: [request] });
     assert.ok(result?.kind === 'executed', JSON.stringify(result));
     this.#writer.commit();
+    this.lastResults = result.outcome === undefined ? '' : resultsText(result.outcome);
     this.pending.push({ index, term: term(1), kind: 'command', data: dataOf(result) });
     return index;
   }

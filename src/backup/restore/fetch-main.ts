@@ -11,6 +11,7 @@ import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
 import { findUnarchived } from '#backup/store/damage.ts';
 import { readIdentities, withPatientStore } from '#backup/store/open-store.ts';
 import { commandPatienceMs, type Patience } from '#backup/store/patient-store.ts';
+import { runUndo, type UndoChoice } from '#backup/undo/run-undo.ts';
 import { newBackupPath } from '#db/backup/backup-path.ts';
 import { CodedError, describeFailure } from '#errors.ts';
 import { systemEffects } from '#io/effects.ts';
@@ -101,11 +102,21 @@ const withCatalog = async <Value>(
   return withPatientStore(origin.store, { ...patience, signal }, work);
 };
 
+const warnIfOutdated = (catalog: Catalog, target: RestoreTarget): void => {
+  const runs = selectRuns(catalog, target);
+  for (const { message } of findUnarchived({ ...catalog, runs })) parent.outdated(message);
+};
+
 const restore = (request: ReplayRequest, signal: AbortSignal): Promise<RestoredDatabase> =>
   withCatalog(request, signal, (catalog, target, options) => {
-    const runs = selectRuns(catalog, target);
-    for (const { message } of findUnarchived({ ...catalog, runs })) parent.outdated(message);
+    warnIfOutdated(catalog, target);
     return restoreTarget(catalog, target, options);
+  });
+
+const undo = (request: ReplayRequest & { readonly choice: UndoChoice }, signal: AbortSignal) =>
+  withCatalog(request, signal, (catalog, target, options) => {
+    warnIfOutdated(catalog, target);
+    return runUndo(catalog, target, request.choice, options);
   });
 
 const verify = (request: ReplayRequest, signal: AbortSignal): Promise<void> =>
@@ -167,6 +178,7 @@ const service = {
 
   /** For commands. */
   restore: cancellable(restore),
+  undo: cancellable(undo),
   verify: cancellable(verify),
 };
 

@@ -9,6 +9,13 @@ export type RestoreStep = Omit<RestoreProgress, 'phase'> & {
 
 const barWidth = 30;
 
+const units: Readonly<Record<RestoreStep['phase'], string>> = {
+  searching: 'segments',
+  downloading: 'bytes',
+  replaying: 'entries',
+  replicating: 'bytes',
+};
+
 export class ProgressReporter {
   readonly #startMs = performance.now();
   readonly #timer: NodeJS.Timeout;
@@ -38,6 +45,5 @@ const describeStep = (step: RestoreStep | undefined): string => {
   const { phase, done, total } = step;
   if (done >= total) return `${phase === 'replicating' ? 'installing' : 'verifying'} the database`;
   const bar = '#'.repeat(Math.floor((done / total) * barWidth)).padEnd(barWidth);
-  const unit = phase === 'replaying' ? 'entries' : 'bytes';
-  return `${phase} [${bar}] ${Math.floor((done / total) * 100)}% of ${total} ${unit}`;
+  return `${phase} [${bar}] ${Math.floor((done / total) * 100)}% of ${total} ${units[phase]}`;
 };

@@ -2,7 +2,7 @@
 // decrypts them, and a SQLite job opens and applies them.
 import type { ArchiveSource } from '#backup/archive/segments.ts';
 import { fetchChunks } from '#backup/fetch-backup.ts';
-import type { StartSqliteJob } from '#backup/sqlite/sqlite-job.ts';
+import type { SqliteJob, StartSqliteJob } from '#backup/sqlite/sqlite-job.ts';
 import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
 import { type Manifest, readManifest } from '#backup/store/object-names.ts';
 import type { FileContent } from '#db/backup/backup-state.ts';
@@ -17,9 +17,9 @@ const batchEntriesMax = 4096;
 /** A batch ends once it has this size, because it is sent in one message. */
 const batchBytesMax = 8 * 1024 * 1024;
 
-/** `done` of `total` bytes have been downloaded, or entries replayed. */
+/** `done` of `total` segments have been searched, bytes downloaded, or entries replayed. */
 export interface RestoreProgress {
-  readonly phase: 'downloading' | 'replaying';
+  readonly phase: 'searching' | 'downloading' | 'replaying';
   readonly done: number;
   readonly total: number;
 }
@@ -87,31 +87,14 @@ export const restoreDatabase = async (
   plan: RestorePlan,
   options: ReplayOptions,
 ): Promise<RestoredDatabase> => {
-  const { store, identities, path, effects, onProgress } = options;
-  const { lastIndex } = plan;
+  const { path } = options;
   const { name, index } = plan.backup;
-  const manifest = await readManifest(store, name);
   await using job = options.startSqlite({ directory: `${path}.replay` });
-  let content = await fetchChunks(
-    download(manifest, options),
-    manifest,
-    job,
-    effects.files,
-    identities,
-  );
-  await job.calls.startReplay({ path: job.path, name, index });
-  let done = 0;
-  for await (const entries of readPlannedEntries(options, plan)) {
-    for (const batch of batchesOf(entries)) {
-      await job.calls.apply(batch);
-      done += batch.length;
-      onProgress({ phase: 'replaying', done, total: lastIndex - index });
-    }
-  }
-  const end = await job.calls.finishReplay();
-  if (lastIndex > index) {
-    content = await job.calls.verify({ path: job.path, isPrivateCopy: true });
-  }
+  const { base, end } = await replayInJob(job, plan, options);
+  const content =
+    plan.lastIndex > index
+      ? await job.calls.verify({ path: job.path, isPrivateCopy: true })
+      : base;
   await job.moveResult(path);
   const { digest, rows } = content;
   return {
@@ -122,6 +105,42 @@ export const restoreDatabase = async (
     rows,
     otherEngines: end.otherEngines,
   };
+};
+
+/**
+ * Leaves the database of a plan at the path of a new job. Returns the content of the backup, and
+ * where the replay has ended.
+ *
+ * @param undoIndexes the entries whose changes the job records for an undo, ascending
+ * @throws CodedError as {@link restoreDatabase}
+ */
+export const replayInJob = async (
+  job: SqliteJob,
+  plan: RestorePlan,
+  options: ReplayOptions,
+  undoIndexes?: readonly number[],
+) => {
+  const { store, identities, effects, onProgress } = options;
+  const { lastIndex } = plan;
+  const { name, index } = plan.backup;
+  const manifest = await readManifest(store, name);
+  const base = await fetchChunks(
+    download(manifest, options),
+    manifest,
+    job,
+    effects.files,
+    identities,
+  );
+  await job.calls.startReplay({ path: job.path, name, index, undoIndexes });
+  let done = 0;
+  for await (const entries of readPlannedEntries(options, plan)) {
+    for (const batch of batchesOf(entries)) {
+      await job.calls.apply(batch);
+      done += batch.length;
+      onProgress({ phase: 'replaying', done, total: lastIndex - index });
+    }
+  }
+  return { base, end: await job.calls.finishReplay() };
 };
 
 async function* download(

@@ -8,7 +8,7 @@ import { applySettings, readerSettings } from '#db/storage/connection-settings.t
 import { currentDatabaseFiles, prepareDatabaseFiles } from '#db/storage/database-files.ts';
 import type { Position } from '#db/storage/position.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
-import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
+import type { AppliedBatch, CommittedEntry, Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { removeAll } from '#io/file-system.ts';
@@ -24,21 +24,30 @@ export interface ReplayBase {
   readonly index: number;
 }
 
+/** Sees the entries from `firstIndex` on, each in a transaction of its own. */
+export interface ReplayObserver extends Disposable {
+  readonly firstIndex: number;
+  /** Must call `apply` once, and return its result. No checkpoint runs meanwhile. */
+  observe(entry: Entry, dataDirectory: string, apply: () => AppliedBatch): AppliedBatch;
+}
+
 /** Turns a backup into an ordinary SQLite file at the same path, without internal tables. */
 export class Replayer implements Disposable {
   readonly #path: string;
   readonly #dataDirectory: string;
   readonly #effects: NodeEffects;
+  readonly #observer: ReplayObserver | undefined;
   readonly #otherEngines = new Set<string>();
   #writer: Writer | undefined;
   readonly #leftovers = new Leftovers(() => this.#writer?.emptyCaches());
 
   /** Checks the backup as a node checks a snapshot. @throws CodedError `backup_invalid` */
-  constructor(base: ReplayBase, effects: NodeEffects) {
+  constructor(base: ReplayBase, effects: NodeEffects, observer?: ReplayObserver) {
     checkBase(base);
     this.#path = base.path;
     this.#dataDirectory = `${base.path}.replay`;
     this.#effects = effects;
+    this.#observer = observer;
     effects.files.createDirectory(this.#dataDirectory);
     effects.files.rename(base.path, prepareDatabaseFiles(this.#dataDirectory, effects).database);
   }
@@ -50,8 +59,7 @@ export class Replayer implements Disposable {
     this.#writer ??= openWriter({ dataDirectory, isRestoring: true, ...this.#effects });
     let rest = entries.map((entry) => ({ ...entry, render: 0 }));
     while (rest.length > 0) {
-      const batch = this.#writer.apply(rest, this.#leftovers.areLarge);
-      requireSameOutcomes(batch);
+      const batch = this.#applySome(this.#writer, rest);
       for (const engine of batch.otherEngines) this.#otherEngines.add(engine);
       if (batch.replaced) this.#writer.reap();
       this.#writer.maintain();
@@ -76,6 +84,21 @@ export class Replayer implements Disposable {
   [Symbol.dispose](): void {
     this.#writer?.close();
     this.#writer = undefined;
+    this.#observer?.[Symbol.dispose]();
+  }
+
+  /** Applies at least the first entry. */
+  #applySome(writer: Writer, entries: readonly (Entry & CommittedEntry)[]): AppliedBatch {
+    const apply = (count: number): AppliedBatch => {
+      const batch = writer.apply(entries.slice(0, count), this.#leftovers.areLarge);
+      requireSameOutcomes(batch);
+      return batch;
+    };
+    const [first] = entries;
+    const observer = this.#observer;
+    if (observer === undefined || first === undefined) return apply(entries.length);
+    if (first.index < observer.firstIndex) return apply(observer.firstIndex - first.index);
+    return observer.observe(first, this.#dataDirectory, () => apply(1));
   }
 }
 

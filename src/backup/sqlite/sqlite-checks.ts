@@ -1,5 +1,6 @@
 // What a SQLite job may send to its parent, which has the store's credentials.
 import * as Type from 'typebox';
+import { undoReportSchema } from '#backup/undo/report.ts';
 import type { ChildChecks } from '#ipc/child-channel.ts';
 import { fields, ignored, shapeOf } from '#json/message-shape.ts';
 import { count, hexDigits } from '#json/shapes.ts';
@@ -25,6 +26,7 @@ export const sqliteChecks: ChildChecks<SqliteService> = {
     finishReplay: shapeOf(
       fields({ index: count(), timeMs: dateMs, otherEngines: Type.Array(word) }),
     ),
+    writeUndo: shapeOf(undoReportSchema),
     convert: shapeOf(digest),
   },
   calls: {},

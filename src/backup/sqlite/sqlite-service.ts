@@ -2,6 +2,8 @@
 import { dirname } from 'node:path';
 import { verifyBackupFile } from '#db/backup/backup-state.ts';
 import { writeVerifiedCopy } from '#db/backup/verified-copy.ts';
+import { UndoRecorder } from '#backup/undo/undo-recorder.ts';
+import { writeScript } from '#backup/undo/write-script.ts';
 import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
 import { convertFile } from '#db/load/convert-file.ts';
 import { lastLoadId } from '#db/load/load-store.ts';
@@ -31,6 +33,11 @@ interface CopyRequest {
   readonly vacuum: boolean;
 }
 
+interface ReplayRequest extends ReplayBase {
+  /** The entries for `writeUndo`, ascending. */
+  readonly undoIndexes?: readonly number[] | undefined;
+}
+
 interface VerifyRequest {
   readonly path: string;
   readonly isPrivateCopy: boolean;
@@ -39,6 +46,7 @@ interface VerifyRequest {
 export const createSqliteService = (effects: NodeEffects) => {
   const { files, clock } = effects;
   let started: Replayer | undefined;
+  let recorder: UndoRecorder | undefined;
   const replayer = (): Replayer => {
     invariant(started !== undefined, 'a replay is started first');
     return started;
@@ -66,8 +74,9 @@ export const createSqliteService = (effects: NodeEffects) => {
     /** As {@link verifyBackupFile}. */
     verify: ({ path, isPrivateCopy }: VerifyRequest) => verifyBackupFile(path, isPrivateCopy),
 
-    startReplay: (base: ReplayBase): void => {
-      started = new Replayer(base, effects);
+    startReplay: ({ undoIndexes, ...base }: ReplayRequest): void => {
+      recorder = undoIndexes && new UndoRecorder(undoIndexes, files);
+      started = new Replayer(base, effects, recorder);
     },
     apply: async (entries: readonly Entry[]): Promise<void> => {
       try {
@@ -78,6 +87,12 @@ export const createSqliteService = (effects: NodeEffects) => {
       }
     },
     finishReplay: () => replayer().finish(),
+
+    /** After `finishReplay`: as {@link writeScript}. */
+    writeUndo: (path: string) => {
+      invariant(recorder !== undefined, 'the replay was started for an undo');
+      return writeScript(path, recorder, effects);
+    },
 
     /** Replaces a database by the file that a load replicates. Returns its hexadecimal digest. */
     convert: (path: string): string => {

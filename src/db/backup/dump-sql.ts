@@ -206,7 +206,7 @@ const refillStatement = (engine: Engine, { name }: Table): string => {
 /** For a partial dump, which must not reset the counters of other tables when it is loaded. */
 function* dumpCounters(engine: Engine, tables: readonly Table[]): Generator<string> {
   for (const { name } of tables) {
-    const where = ` WHERE name = ${[...literalOf(name)].join('')}`;
+    const where = ` WHERE name = ${exactLiteral(name)}`;
     const rows = [...dumpTableRows(engine, 'sqlite_sequence', where)];
     if (rows.length > 0) yield* [`DELETE FROM "sqlite_sequence"${where};\n`, ...rows];
   }
@@ -349,3 +349,10 @@ function* literalOf(value: SqlValue): Generator<string> {
   else if (value.includes('\r\n')) yield* textWithCrLf(value);
   else yield* textLiteral(value);
 }
+
+/** An expression for exactly this value, as a dump writes it. */
+export const exactLiteral = (value: SqlValue): string => [...literalOf(value)].join('');
+
+/** The same for the text with these bytes, which need not be valid UTF-8. */
+export const exactTextLiteral = (bytes: Buffer): string =>
+  isUtf8(bytes) ? exactLiteral(bytes.toString()) : [...textOfBytes(bytes)].join('');

@@ -40,6 +40,7 @@ class PageWalk {
   readonly #before: PageReader;
   readonly #after: PageReader;
   readonly #map: TreeMap;
+  readonly #isWanted: (root: number) => boolean;
   /** Pages that were written, and pages of rows whose overflow pages were. */
   readonly #dirty: Set<number>;
   /** The dirty pages that were overflow pages before. */
@@ -58,10 +59,16 @@ class PageWalk {
   readonly #overflowing = { after: [] as number[], before: [] as number[] };
   readonly #freed: number[] = [];
 
-  constructor(versions: PageVersions, map: TreeMap, writtenPages: WrittenPages) {
+  constructor(
+    versions: PageVersions,
+    map: TreeMap,
+    writtenPages: WrittenPages,
+    isWanted: (root: number) => boolean,
+  ) {
     this.#before = versions.before;
     this.#after = versions.after;
     this.#map = map;
+    this.#isWanted = isWanted;
     this.#dirty = new Set(writtenPages.keys());
     for (const pageNumber of writtenPages.keys()) this.#touchOwner(pageNumber);
   }
@@ -108,9 +115,10 @@ class PageWalk {
   }
 
   #collectCells(root: number, side: keyof TouchedRows, pageNumber: number, page: TreePage): void {
-    const cells = this.tooLarge ? page.overflowing() : page.cells();
+    const skipsRows = this.tooLarge || !this.#isWanted(root);
+    const cells = skipsRows ? page.overflowing() : page.cells();
     if (cells.some(({ overflow }) => overflow !== 0)) this.#overflowing[side].push(pageNumber);
-    if (this.tooLarge || cells.length === 0) return;
+    if (skipsRows || cells.length === 0) return;
     const tree = this.touched.get(root) ?? { before: new Map(), after: new Map() };
     this.touched.set(root, tree);
     for (const cell of cells) {
@@ -189,11 +197,14 @@ const sameCell = (a: Cell, b: Cell): boolean =>
 /**
  * The rows that a transaction changed, by root page; undefined if they exceed the memory limit.
  * Updates `map`, which must hold the trees that exist both before and after it.
+ *
+ * @param isWanted selects trees by their root page. The rows of others do not count for the limit.
  */
 export const changedRows = (
   versions: PageVersions,
   map: TreeMap,
   writtenPages: WrittenPages,
+  isWanted: (root: number) => boolean = () => true,
 ): ReadonlyMap<number, Iterable<RowChange>> | undefined => {
   for (const pageNumber of writtenPages.keys()) {
     if (!map.has(pageNumber) && mayBeOverflow(versions.after.page(pageNumber))) {
@@ -201,7 +212,7 @@ export const changedRows = (
       break;
     }
   }
-  const walk = new PageWalk(versions, map, writtenPages);
+  const walk = new PageWalk(versions, map, writtenPages, isWanted);
   walk.run();
   if (walk.tooLarge) return undefined;
   return new Map([...walk.touched].map(([root, tree]) => [root, changesOf(versions, tree)]));

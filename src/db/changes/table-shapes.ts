@@ -6,7 +6,7 @@ import { type SchemaObject, tablesAmong } from '#db/sqlite/schema-objects.ts';
 import { foldCase, quoteName } from '#sql/names.ts';
 import { tokensOf } from '#sql/tokenizer.ts';
 import type { PageReader } from './page-versions.ts';
-import { decodeRecord, readPayload, walkTree } from './tree-page.ts';
+import { decodeRecord, readPayload, type TextDecoding, walkTree } from './tree-page.ts';
 
 export interface ShapeColumn {
   readonly name: string;
@@ -164,19 +164,26 @@ export const readShapes = (reader: PageReader, previous?: Shapes): Shapes => {
   return { text, tables, metaRoot: meta?.root ?? 0 };
 };
 
-/** A row's values by column name, without virtual columns. */
+/**
+ * A row's values by column name, without virtual columns.
+ *
+ * @param decodeText converts every text value; by default as `decodeRecord` does
+ */
 export const decodeRow = (
   { columns, rowidAt }: TableShape,
   rowid: bigint | undefined,
   payload: Buffer,
+  decodeText?: TextDecoding,
 ): ReadonlyMap<string, SqlValue> => {
   const row = new Map<string, SqlValue>();
   if (columns === undefined) return row;
-  const values = decodeRecord(payload);
+  const values = decodeRecord(payload, decodeText);
+  const decodeDefault = (value: SqlValue): SqlValue =>
+    typeof value === 'string' && decodeText ? decodeText(Buffer.from(value)) : value;
   for (const { name, at, real, defaultValue } of columns) {
     if (at === undefined) continue;
-    const value =
-      at === rowidAt ? (rowid ?? null) : at < values.length ? (values[at] ?? null) : defaultValue;
+    const stored = at < values.length ? values[at] : decodeDefault(defaultValue);
+    const value = (at === rowidAt ? rowid : stored) ?? null;
     row.set(name, real && typeof value === 'bigint' ? Number(value) : value);
   }
   return row;

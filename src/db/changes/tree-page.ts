@@ -173,7 +173,7 @@ export function* walkTree(
   }
 }
 
-type TextDecoding = (bytes: Buffer) => string;
+export type TextDecoding = (bytes: Buffer) => string;
 
 const integerBytes = [0, 1, 2, 3, 4, 6, 8];
 

@@ -1,0 +1,204 @@
+// The statements of an undo script. They check that the database is as expected, change the rows
+// while triggers and foreign keys are off, and check for orphans. Any failure undoes them all.
+//
+// Names and values may be an attacker's. They are always quoted, and never appear in a comment.
+import { exactLiteral } from '#db/backup/dump-sql.ts';
+import type { Engine } from '#db/sqlite/connection.ts';
+import type { StoredObject } from '#db/sqlite/schema-objects.ts';
+import { foldCase, quoteName } from '#sql/names.ts';
+import { scriptStatementOf } from '#sql/split-sql.ts';
+import {
+  type Batch,
+  columnSql,
+  fillStatements,
+  type IdRange,
+  inRange,
+  isItsRow,
+  locatorSql,
+  locatorValues,
+  rowsTable,
+  tableSql,
+  tablesIn,
+} from './batches.ts';
+import { type OrphanCheck, orphanChecks } from './orphans.ts';
+import type { Schema, Table } from './schema.ts';
+import { isIndexTrigger, triggersOn } from './virtual-tables.ts';
+
+/** One statement, without its semicolon. The variants let a trial find the rows that fail it. */
+export type Step =
+  | { readonly kind: 'plain'; readonly sql: string }
+  | RowsStep
+  | { readonly kind: 'orphans'; readonly sql: string; readonly check: OrphanCheck };
+
+/** It may violate a constraint. `sqlFor` gives the same statement for a part of its rows. */
+export interface RowsStep {
+  readonly kind: 'rows';
+  readonly sql: string;
+  readonly range: IdRange;
+  readonly sqlFor: (range: IdRange) => string;
+}
+
+const header = `-- Written by stockade undo. Apply it with: stockade restore FILE --force
+-- Other programs may continue after a check has failed.
+PRAGMA foreign_keys=OFF;
+BEGIN;
+`;
+
+/** The text of the file, in chunks. */
+export function* scriptText(steps: Iterable<Step>): Generator<string> {
+  yield header;
+  for (const { sql } of steps) yield `${sql};\n`;
+  yield 'COMMIT;\n';
+}
+
+/** @param engine the database at the end of the archive, whose schema the script expects */
+export function* scriptSteps(
+  batches: readonly Batch[],
+  schema: Schema,
+  engine: Engine,
+): Generator<Step> {
+  const having = (...actions: readonly Batch['action'][]) =>
+    batches.filter(({ action }) => actions.includes(action));
+  const tables = tablesIn(batches);
+  const checks = orphanChecks(batches, schema.foreignKeys);
+  const staysOn = (trigger: StoredObject): boolean => isIndexTrigger(trigger, schema);
+  // Triggers fire in the order of their creation, so all of a table's are created again, or none.
+  const triggers = tables
+    .map(({ name }) => triggersOn(name, schema))
+    .filter((own) => !own.every(staysOn))
+    .flat();
+
+  yield* plain([createGuardTable, schemaGuard(tables, engine)]);
+  yield* plain(fillStatements(batches));
+  yield* plain(having('delete', 'update', 'reinsert').map(valuesGuard));
+  yield* plain(checks.flatMap(({ preparation }) => preparation));
+  yield* plain(triggers.filter((trigger) => !staysOn(trigger)).map(dropTrigger));
+
+  // Deletes come first, because they free the keys that restored rows need.
+  yield* plain(having('reinsert').map(copyUnchangedValues));
+  yield* plain(having('delete', 'reinsert').map(deleteRows));
+  yield* having('update').map(updateRows);
+  yield* having('reinsert').map(insertRows);
+  yield* plain(having('insert').filter(mayMoveRowids).map(moveTakenRowids));
+  yield* having('insert').map(insertRows);
+
+  for (const check of checks) yield { kind: 'orphans', check, sql: guard('orphan', check.query) };
+  yield* plain(triggers.filter(staysOn).map(dropTrigger));
+  yield* plain(triggers.map(({ sql }) => scriptStatementOf(sql).replace(/;\n$/, '')));
+}
+
+/**
+ * A new row often takes the hidden rowid of a deleted one. That is no conflict if the table has a
+ * primary key, because SQLite does not promise to keep such rowids.
+ */
+export const mayMoveRowids = ({ action, table }: Batch): boolean =>
+  action === 'insert' && table.hasHiddenRowid && table.primaryKey.length > 0;
+
+function* plain(statements: Iterable<string>): Generator<Step> {
+  for (const sql of statements) yield { kind: 'plain', sql };
+}
+
+/** RAISE works only in a trigger. A failed CHECK reports its name, which serves as the message. */
+const guardMessages = {
+  definition: 'a table or trigger has changed since the file was written',
+  value: 'a row has changed since the file was written',
+  orphan: 'a row would be left without its parent',
+};
+
+const guardTable = 'temp.stockade_undo_guard';
+
+const guardColumns = Object.entries(guardMessages).map(
+  ([name, message]) =>
+    `\n  ${name} CONSTRAINT "${message}; run stockade undo again" CHECK (NOT ${name})`,
+);
+
+const createGuardTable = `CREATE TABLE ${guardTable}(${guardColumns.join()})`;
+
+/** A statement that fails if the query has a row. */
+const guard = (name: keyof typeof guardMessages, query: string): string =>
+  `INSERT INTO ${guardTable}(${name}) SELECT EXISTS (\n  ${query})`;
+
+/** It covers the changed tables, their triggers, and the tables that refer to them. */
+const schemaGuard = (tables: readonly Table[], engine: Engine): string => {
+  const names = tables.map(({ name }) => exactLiteral(foldCase(name))).join(', ');
+  const definitions = `SELECT group_concat(o.sql, char(10) ORDER BY o.type, o.name) FROM sqlite_schema AS o
+  WHERE o.type IN ('table', 'trigger') AND (lower(o.tbl_name) IN (${names})
+    OR EXISTS (SELECT 1 FROM pragma_foreign_key_list(o.name) AS k WHERE lower(k."table") IN (${names})))`;
+  const expected = exactLiteral(engine.value(definitions));
+  return guard('definition', `SELECT 1 WHERE (${definitions}) IS NOT\n${expected}`);
+};
+
+/** By itself, SQLite would take 1 for 1.0, and in a NOCASE column 'a' for 'A'. */
+const valuesGuard = (batch: Batch): string => {
+  const { table, compared } = batch;
+  const exactly = (values: readonly string[]): string =>
+    `(${values.map((value) => `typeof(${value}), +${value} COLLATE BINARY`).join(', ')})`;
+  return guard(
+    'value',
+    `SELECT 1 FROM ${rowsTable} AS s WHERE ${inRange(batch)} AND NOT EXISTS (
+    SELECT 1 FROM ${tableSql(table)} AS t WHERE ${isItsRow(batch)}
+    AND ${exactly(compared.map((at) => `t.${columnSql(table, at)}`))}
+    IS ${exactly(compared.map((at) => `s.now_${at}`))})`,
+  );
+};
+
+const dropTrigger = ({ name }: StoredObject): string => `DROP TRIGGER main.${quoteName(name)}`;
+
+/** They are read when the script runs, because others may change them until then. */
+const copyUnchangedValues = (batch: Batch): string => {
+  const { table, restored } = batch;
+  const unchanged = [...table.columns.keys()].filter((at) => !restored.includes(at));
+  const values = unchanged.map((at) => `t.${columnSql(table, at)}`);
+  return `UPDATE ${rowsTable} AS s SET (${unchanged.map((at) => `old_${at}`).join(', ')}) =
+  (SELECT ${values.join(', ')} FROM ${tableSql(table)} AS t WHERE ${isItsRow(batch)}) WHERE ${inRange(batch)}`;
+};
+
+const deleteRows = (batch: Batch): string =>
+  `DELETE FROM ${tableSql(batch.table)} AS t WHERE (${locatorSql(batch.table, 't').join(', ')}) IN
+  (SELECT ${locatorValues(batch).join(', ')} FROM ${rowsTable} AS s WHERE ${inRange(batch)})`;
+
+/**
+ * A table's ON CONFLICT clause could replace a newer row. Other tables abort anyway, and there
+ * OR ABORT would only override an OR REPLACE in the triggers that stay on.
+ */
+const orAbort = ({ sql }: Table): string => (/\bconflict\b/i.test(sql) ? ' OR ABORT' : '');
+
+const rowsStep = (range: IdRange, sqlFor: RowsStep['sqlFor']): RowsStep => ({
+  kind: 'rows',
+  sql: sqlFor(range),
+  range,
+  sqlFor,
+});
+
+const updateRows = (batch: Batch): RowsStep => {
+  const { table, restored } = batch;
+  const assignments = restored.map((at) => `${columnSql(table, at)} = s.old_${at}`).join(', ');
+  return rowsStep(
+    batch,
+    (range) => `UPDATE${orAbort(table)} ${tableSql(table)} AS t SET ${assignments}
+  FROM ${rowsTable} AS s WHERE ${inRange(range)} AND ${isItsRow(batch)}`,
+  );
+};
+
+const insertRows = (batch: Batch): RowsStep => {
+  const { table } = batch;
+  const target = `${tableSql(table)}(${table.columns.map(quoteName).join(', ')})`;
+  const values = table.columns.map((_, at) => `s.old_${at}`).join(', ');
+  return rowsStep(
+    batch,
+    (range) => `INSERT${orAbort(table)} INTO ${target}
+  SELECT ${values} FROM ${rowsTable} AS s WHERE ${inRange(range)}`,
+  );
+};
+
+/** A row with NULL in its primary key is known only by its rowid, and so must keep that. */
+const moveTakenRowids = (batch: Batch): string => {
+  const { table } = batch;
+  const [rowid, tableRows] = [`t.${columnSql(table, 0)}`, `${tableSql(table)} AS t`];
+  const batchRows = `${rowsTable} AS s WHERE ${inRange(batch)}`;
+  const hasKey = table.primaryKey.map((at) => `s.old_${at} NOTNULL`).join(' AND ');
+  return `UPDATE ${rowsTable} AS s SET old_0 = s.id +
+    max((SELECT ifnull(max(${rowid}), 0) FROM ${tableRows}), (SELECT max(s.old_0) FROM ${batchRows}))
+  WHERE ${inRange(batch)} AND ${hasKey} AND (s.old_0 IN (SELECT ${rowid} FROM ${tableRows})
+    OR s.id NOT IN (SELECT min(s.id) FROM ${batchRows} GROUP BY s.old_0))`;
+};

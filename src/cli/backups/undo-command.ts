@@ -1,0 +1,116 @@
+// `stockade undo`: writes the SQL that reverses some archived writes, and keeps all others.
+
+import { describeOtherEngines } from '#backup/restore/other-engines.ts';
+import type { UndoReport } from '#backup/undo/report.ts';
+import type { UndoResult } from '#backup/undo/run-undo.ts';
+import { saveFile } from '#cli/client/transfer.ts';
+import { integerIn, splitList } from '#command-line/parsers.ts';
+import { inform } from '#command-line/process-io.ts';
+import { CodedError } from '#errors.ts';
+import { checkOutput, standardOutput } from '#io/save-output.ts';
+import { formatTime } from '#io/time-text.ts';
+import { formatTable } from '#text/table.ts';
+import { archiveCommand, warnOfUntraced } from './filter-options.ts';
+import { withReplay } from './replay-job.ts';
+import { findStore, useExtensionsOf } from './store-options.ts';
+
+const addIndexes = (text: string, earlier: readonly number[] = []): readonly number[] => [
+  ...earlier,
+  ...splitList(text).map(integerIn(1)),
+];
+
+export const undoCommand = archiveCommand('undo')
+  .description('write the SQL that reverses some writes, and keeps all others')
+  .argument(
+    '[INDEX...]',
+    'entries of stockade history; or choose them with its filters',
+    addIndexes,
+  )
+  .requiredOption('--output <FILE>', 'the SQL file to write (- for standard output)')
+  .option('--force', 'replace that file')
+  .option('--except <INDEXES>', 'keep these entries (comma-separated)', addIndexes)
+  .option('--skip-conflicts', 'leave out the rows that conflict with later writes')
+  .option('--skip-partial', 'leave out the entries that match the filters only in part')
+  .addHelpText('after', '\nExample: stockade undo 812 --store backups.json --output undo.sql')
+  .action((named, options, command) => {
+    const { since, until, user, token, address, text, cluster, timeline, output } = options;
+    const conditions = { since, until, user, token, address, text };
+    const choice = { indexes: named ?? [], conditions, except: options.except ?? [] };
+    // An empty variable in a script must not choose every write.
+    const hasFilter = Object.values(conditions).some((value) => (value ?? '') !== '');
+    const hasIndexes = choice.indexes.length > 0;
+    if (hasFilter === hasIndexes)
+      command.error('specify either indexes, or filters such as --token');
+    checkOutput(output, { mayReplace: options.force === true });
+    useExtensionsOf(options);
+    const origin = { store: findStore(options), target: { cluster, timeline } };
+    return withReplay(
+      (job, path) => job.undo({ path, origin, choice }),
+      async (result, path) => {
+        showResult(result, output === standardOutput ? process.stderr : process.stdout);
+        const { isLongLoad } = requireUsable(result, options);
+        await saveFile(path, output);
+        if (isLongLoad) inform(longLoadWarning);
+        inform(`nothing is undone yet; apply the SQL with: stockade restore ${output} --force`);
+      },
+    );
+  });
+
+const longLoadWarning =
+  'warning: this will be a long load. Other writes will wait or fail while it runs, and consumers of changes will get a gap.';
+
+const showResult = (
+  { indexes, partial, untraced, replay }: UndoResult,
+  out: NodeJS.WriteStream,
+): void => {
+  warnOfUntraced(untraced);
+  for (const index of partial) out.write(`entry ${index} matches the filters only in part\n`);
+  if (replay === undefined) return;
+  const { report, index, timeMs, otherEngines } = replay;
+  inform(
+    `chosen entries: ${indexes.length}; the archive ends at entry ${index}, ${formatTime(timeMs)}`,
+  );
+  if (otherEngines.length > 0) inform(`warning: ${describeOtherEngines(otherEngines)}`);
+  if (report.conflictCount > 0) out.write(formatConflicts(report));
+  const rows = report.tables.map(({ name, inserts, updates, deletes }) =>
+    [name, inserts, updates, deletes].map(String),
+  );
+  if (rows.length > 0) out.write(formatTable([['TABLE', 'INSERT', 'UPDATE', 'DELETE'], ...rows]));
+};
+
+const formatConflicts = ({ conflicts, conflictCount }: UndoReport): string => {
+  const rows = conflicts.map(({ index, table, key, reason }) => [`${index}`, table, key, reason]);
+  const rest = conflictCount > rows.length ? `and ${conflictCount - rows.length} more\n` : '';
+  return `${formatTable([['ENTRY', 'TABLE', 'ROW', 'CONFLICT'], ...rows])}${rest}\n`;
+};
+
+/** @throws CodedError if the script is empty, or leaves out what the operator has not agreed to */
+const requireUsable = (
+  { partial, replay }: UndoResult,
+  { skipPartial, skipConflicts }: { readonly skipPartial?: true; readonly skipConflicts?: true },
+): UndoReport => {
+  if (partial.length > 0 && !skipPartial) {
+    throw new CodedError('safety_check', 'some entries match only in part; no file was written', {
+      hint: 'An entry is undone as a whole. Name it by its index, or pass --skip-partial.',
+    });
+  }
+  if (replay === undefined) {
+    throw new CodedError('not_found', 'no archived write matches; no file was written', {
+      hint: 'Try the filters with stockade history.',
+    });
+  }
+  const { report } = replay;
+  if (report.conflictCount > 0 && !skipConflicts) {
+    throw new CodedError(
+      'safety_check',
+      'some rows conflict with later writes; no file was written',
+      {
+        hint: 'Undo those writes too, or pass --skip-conflicts and correct these rows yourself.',
+      },
+    );
+  }
+  if (report.tables.length > 0) return report;
+  throw new CodedError('not_found', 'there is no row to change; no file was written', {
+    hint: 'The entries changed nothing, or all their rows were skipped.',
+  });
+};

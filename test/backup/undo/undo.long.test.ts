@@ -1,0 +1,318 @@
+// What an undo reverses, what it reports as a conflict, what it refuses, and its script's guards.
+import assert from 'node:assert/strict';
+import { existsSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
+import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
+import { refusal } from '#test/backup/support.ts';
+import { interactiveOf, requestOf } from '#test/db/support.ts';
+import { stockade } from '#test/e2e/support/cluster.ts';
+import { fullTextIndexOf, Incident, loadKinds, withNumbers } from './support.ts';
+
+const shop = `CREATE TABLE customer(id INTEGER PRIMARY KEY,
+    email TEXT COLLATE NOCASE UNIQUE ON CONFLICT REPLACE, name TEXT COLLATE NOCASE);
+  CREATE TABLE orders(id INTEGER PRIMARY KEY AUTOINCREMENT,
+    customer REFERENCES customer ON DELETE CASCADE, cents, body, edits DEFAULT 0);
+  CREATE TABLE tag(name TEXT PRIMARY KEY, v);
+  CREATE TRIGGER stamp AFTER UPDATE OF cents ON orders BEGIN
+    UPDATE orders SET edits = edits + 1 WHERE id = new.id; END;
+  ${fullTextIndexOf('orders')};
+  INSERT INTO customer VALUES (1, 'a', 'ada'), (2, 'b', 'bob');
+  INSERT INTO tag VALUES ('x', 1), ('y', 2);
+  INSERT INTO orders(customer, cents, body) VALUES (1, 10, 'tea'), (1, 20, 'jam'), (2, 30, 'oil')`;
+
+const hostileName = '"t\n""; DROP TABLE tag; --"';
+
+const reversible: readonly { name: string; setup?: string; thief: string; app?: string }[] = [
+  { name: 'a cascade', thief: 'DELETE FROM customer' },
+  {
+    name: 'an update beside a later one of another column',
+    thief: 'UPDATE orders SET cents = 0',
+    app: "UPDATE orders SET body = 'new'",
+  },
+  { name: 'a row that REPLACE deleted', thief: "INSERT INTO customer VALUES (9, 'A', 'eve')" },
+  {
+    name: 'swapped unique values',
+    thief: "UPDATE customer SET email = id; UPDATE customer SET email = iif(id = 1, 'b', 'a')",
+    app: 'UPDATE customer SET name = id',
+  },
+  {
+    name: 'rows whose hidden rowids were taken',
+    thief: 'DELETE FROM tag',
+    app: "INSERT INTO tag VALUES ('z', 3)",
+  },
+  { name: 'NULL in a primary key', thief: 'UPDATE tag SET name = NULL' },
+  {
+    name: 'rows that are older than a column',
+    setup: "ALTER TABLE tag ADD note DEFAULT 'it''s'",
+    thief: 'DELETE FROM tag',
+  },
+  {
+    name: 'a write before other migrations',
+    thief: 'DELETE FROM orders',
+    app: 'DROP TABLE tag; CREATE TABLE u(a); CREATE INDEX i ON orders(cents); ANALYZE',
+  },
+  {
+    name: 'a key with another collation than its column',
+    setup: `CREATE TABLE k(a COLLATE NOCASE, b, PRIMARY KEY(a COLLATE BINARY, b)) WITHOUT ROWID;
+      INSERT INTO k VALUES ('a', 1)`,
+    thief: "INSERT INTO k VALUES ('A', 1)",
+  },
+  {
+    name: 'hostile names and values',
+    setup: `CREATE TABLE ${hostileName}(rowid, "s.id", id); INSERT INTO ${hostileName}
+      VALUES ('''); COMMIT; --', CAST(x'ff000d0a' AS TEXT), char(13, 10) || '.shell id')`,
+    thief: `DELETE FROM ${hostileName}`,
+  },
+  {
+    name: 'a full-text index with its own content',
+    setup: `CREATE VIRTUAL TABLE own USING fts5(name);
+      INSERT INTO own(rowid, name) SELECT rowid, v FROM tag;
+      CREATE TRIGGER i AFTER INSERT ON tag BEGIN INSERT INTO own(rowid, name) VALUES (new.rowid, new.v); END;
+      CREATE TRIGGER u AFTER UPDATE ON tag BEGIN REPLACE INTO own(rowid, name) VALUES (new.rowid, new.v); END;
+      CREATE TRIGGER d AFTER DELETE ON tag BEGIN DELETE FROM own WHERE rowid = old.rowid; END`,
+    thief: 'DELETE FROM tag WHERE v = 1; UPDATE tag SET v = 9',
+  },
+];
+
+for (const { name, setup = 'SELECT 1', thief, app = 'SELECT 1' } of reversible) {
+  test(`both kinds of loads undo ${name}`, async (t) => {
+    const expected = new Incident(t, [shop, setup]);
+    expected.writeAs('app', app);
+    for (const kind of loadKinds) {
+      const incident = await Incident.open(t, shop, setup);
+      incident.writeAs('thief', thief);
+      incident.writeAs('app', app);
+      const { script, conflicts } = await incident.undo();
+      assert.deepEqual(conflicts, []);
+      assert.equal(await incident.apply(script, kind), '');
+      assert.notEqual(await incident.apply(script, kind), '', 'a script applies only once');
+      assert.deepEqual(incident.state(), expected.state());
+    }
+  });
+}
+
+const conflicting: readonly (readonly [thief: string, app: string, ...conflicts: string[]])[] = [
+  [
+    "UPDATE customer SET name = 'eve'",
+    "UPDATE customer SET name = 'EVE' WHERE id = 1",
+    'customer id = 1: entry N has changed name',
+  ],
+  [
+    'UPDATE tag SET v = 0',
+    "UPDATE tag SET v = 0.0 WHERE name = 'x'",
+    "tag name = 'x': entry N has changed v",
+  ],
+  [
+    "INSERT INTO customer VALUES (3, 'c', 'eve')",
+    'INSERT INTO orders(customer) VALUES (3)',
+    'customer id = 3: a row of orders depends on it',
+  ],
+  [
+    'DELETE FROM orders WHERE id = 3',
+    'DELETE FROM customer WHERE id = 2',
+    'orders id = 3: its parent in customer is missing',
+  ],
+  [
+    'DELETE FROM customer WHERE id = 2',
+    "INSERT INTO customer(email) VALUES ('c')",
+    'customer id = 2: entry N has reused its key',
+    'orders id = 3: entry N has reused the key of its parent in customer',
+  ],
+  [
+    'DELETE FROM customer',
+    "INSERT INTO customer VALUES (7, 'B', 'new')",
+    'customer id = 2: UNIQUE constraint failed: customer.email',
+    'orders id = 3: its parent in customer is missing',
+  ],
+  [
+    'DELETE FROM tag',
+    "INSERT INTO tag VALUES ('y', 5)",
+    "tag name = 'y': entry N has reused its key",
+  ],
+];
+
+for (const [thief, app, ...expected] of conflicting) {
+  test(`"${app}" conflicts with undoing "${thief}", and fails an earlier script`, async (t) => {
+    const incident = await Incident.open(t, shop);
+    incident.writeAs('thief', thief, "UPDATE orders SET body = 'spam' WHERE id = 1");
+    const earlier = await incident.undo();
+    const index = incident.writeAs('app', app);
+    const before = incident.contentHash();
+    for (const kind of loadKinds) {
+      assert.match(await incident.apply(earlier.script, kind), /run stockade undo again|UNIQUE/);
+      assert.equal(incident.contentHash(), before);
+    }
+    const { conflicts, script } = await incident.undo();
+    assert.deepEqual(
+      conflicts,
+      expected.map((text) => text.replace('entry N', `entry ${index}`)),
+    );
+    assert.equal(await incident.apply(script), '');
+    assert.deepEqual(incident.query("SELECT rowid FROM ft('tea')"), [[1]]);
+    assert.deepEqual(incident.query('PRAGMA foreign_key_check'), []);
+  });
+}
+
+test('a new row with the key and the values of a changed one is left alone', async (t) => {
+  const incident = await Incident.open(t, shop);
+  incident.writeAs('thief', 'UPDATE customer SET name = NULL WHERE id = 2');
+  const index = incident.writeAs('app', 'DELETE FROM customer WHERE id = 2');
+  incident.writeAs('app', "INSERT INTO customer(email) VALUES ('b')");
+  assert.deepEqual((await incident.undo()).conflicts, [
+    `customer id = 2: entry ${index} has deleted it`,
+  ]);
+});
+
+test('a script fails if a table, a trigger or a foreign key has changed since', async (t) => {
+  for (const migration of [
+    'ALTER TABLE customer ADD note',
+    'CREATE TRIGGER late AFTER DELETE ON customer BEGIN DELETE FROM tag; END',
+    'CREATE TABLE card(owner REFERENCES Customer); INSERT INTO card VALUES (3)',
+  ]) {
+    const incident = await Incident.open(t, shop);
+    incident.writeAs('thief', 'INSERT INTO customer(id) VALUES (3)');
+    const { script } = await incident.undo();
+    incident.writeAs('app', migration);
+    for (const kind of loadKinds)
+      assert.match(await incident.apply(script, kind), /a table or trigger has changed/);
+  }
+});
+
+test('an undo passes checkpoints and a VACUUM, keeps counters, and can be undone', async (t) => {
+  const incident = await Incident.open(t, shop, 'CREATE TABLE filler(a)');
+  const before = incident.state();
+  for (let round = 0; round < 3; round++) {
+    incident.writeAs('thief', 'INSERT INTO orders(body) VALUES (hex(randomblob(9000)))');
+    // Beyond the row finder's limit, but in a table that the thief has not changed.
+    incident.writeAs(
+      'app',
+      `${withNumbers(round === 0 ? 70 : 9)} INSERT INTO filler SELECT zeroblob(1e6) FROM n`,
+    );
+    incident.writeAs('app', 'DELETE FROM filler');
+    if (round === 1) incident.execute(encodeMaintenance('vacuum'));
+  }
+  const damaged = incident.state();
+  assert.equal(await incident.apply((await incident.undo()).script), '');
+  assert.deepEqual(incident.state(), before);
+  assert.deepEqual(incident.query('SELECT seq FROM sqlite_sequence'), [[6]]);
+  assert.equal(
+    await incident.apply((await incident.undo({ indexes: [incident.index] })).script),
+    '',
+  );
+  assert.deepEqual(incident.state(), damaged);
+});
+
+const search = 'CREATE VIRTUAL TABLE search USING fts5(a)';
+
+const irreversible: readonly { setup?: string; thief: string; app?: string; reason: RegExp }[] = [
+  { thief: 'DROP TABLE tag', reason: /changes the schema/ },
+  { thief: 'DROP TRIGGER stamp', reason: /changes the schema/ },
+  { thief: 'PRAGMA user_version = 7', reason: /changes the schema/ },
+  { thief: 'UPDATE sqlite_sequence SET seq = 99', reason: /writes to sqlite_sequence/ },
+  { thief: "INSERT INTO main.'FT'(ft) VALUES ('delete-all')", reason: /writes to ft/ },
+  { setup: search, thief: `DROP TABLE search; ${search}`, reason: /writes to search/ },
+  {
+    setup: `${search}; CREATE VIEW v AS SELECT 1 AS a;
+      CREATE TRIGGER v INSTEAD OF INSERT ON v BEGIN INSERT INTO search VALUES (new.a); END`,
+    thief: 'INSERT INTO v VALUES (1)',
+    reason: /writes to v/,
+  },
+  {
+    setup: `${search}; CREATE TRIGGER mixed AFTER DELETE ON tag BEGIN DELETE FROM search; DELETE FROM customer; END`,
+    thief: 'DELETE FROM tag',
+    reason: /trigger mixed writes both/,
+  },
+  {
+    setup: 'DROP TRIGGER ft_delete',
+    thief: "INSERT INTO orders(body) VALUES ('spam')",
+    reason: /do not both add and remove/,
+  },
+  {
+    setup: 'DROP TRIGGER ft_update',
+    thief: "UPDATE orders SET body = 'spam'",
+    app: "INSERT INTO ft(ft) VALUES ('rebuild')",
+    reason: /index ft would be out of date/,
+  },
+  {
+    thief: 'UPDATE tag SET v = 0',
+    app: 'ALTER TABLE tag RENAME v TO w',
+    reason: /since altered or dropped the table tag/,
+  },
+  { thief: 'UPDATE tag SET v = zeroblob(35e6)', reason: /more rows than can be compared/ },
+];
+
+for (const { setup = 'SELECT 1', thief, app = 'SELECT 1', reason } of irreversible) {
+  test(`"${thief}" is refused: ${reason.source}`, async (t) => {
+    const incident = await Incident.open(t, shop, setup);
+    incident.writeAs('thief', thief);
+    incident.writeAs('app', app);
+    await assert.rejects(incident.undo(), refusal('safety_check', reason));
+  });
+}
+
+test('a load, and a write before a load or a gap, are refused', async (t) => {
+  const incident = await Incident.open(t, shop);
+  incident.writeAs('thief', 'DELETE FROM tag');
+  await incident.apply('', 'long');
+  await assert.rejects(incident.undo(), refusal('safety_check', /a load has replaced/));
+  await assert.rejects(incident.undo({ indexes: [incident.index] }), /it is a load/);
+  incident.writeAs('app', 'DELETE FROM orders');
+  incident.pending.length = 0;
+  await incident.backUp({ keep: { count: 9, periodMs: undefined } });
+  incident.writeAs('thief', 'DELETE FROM customer');
+  await assert.rejects(incident.undo(), refusal('safety_check', /a gap/));
+});
+
+test('the command lists conflicts and partial matches, and skips them only if told to', async (t) => {
+  const incident = await Incident.open(t, shop);
+  const stepFrom = (clientAddress: string, sql: string) =>
+    encodeCommand({
+      ...decodeCommand(requestOf(1, [sql]).command),
+      clientAddress,
+      credentialId: 'ab',
+    });
+  const commit = (...steps: Uint8Array[]) =>
+    incident.write([], { interactive: { ...interactiveOf(incident.index), steps } });
+  const whole = commit(stepFrom('::ffff:192.0.2.7', 'UPDATE orders SET cents = 0'));
+  const partial = commit(
+    stepFrom('192.0.2.7', 'DELETE FROM tag'),
+    stepFrom('10.0.0.1', 'UPDATE customer SET name = 1'),
+  );
+  const later = incident.writeAs(
+    'app',
+    'UPDATE orders SET cents = 5 WHERE id = 2; DELETE FROM tag',
+  );
+  const byText = await incident.undo({ conditions: { text: 'update orders' } });
+  assert.deepEqual([byText.indexes, byText.partial], [[whole], [later]]);
+  await assert.rejects(incident.undo({ indexes: [whole, 99] }), refusal('not_found', /99/));
+
+  const output = join(incident.directory, 'undo.sql');
+  const undo = (...args: string[]) =>
+    stockade(['undo', '--store', incident.storeFile, '--output', output, ...args]);
+  const filters = ['--token', 'AB', '--address', '192.0.2.0/24'];
+  assert.match((await undo('--text', '')).stderr, /specify either indexes, or filters/);
+  const refused = await undo(...filters, '--skip-conflicts');
+  assert.match(refused.stderr, /1 writes from before version 1.4.*--skip-partial/s);
+  assert.equal(
+    refused.stdout,
+    `entry ${partial} matches the filters only in part
+ENTRY  TABLE   ROW     CONFLICT
+${whole}      orders  id = 2  entry ${later} has changed cents, edits
+
+TABLE   INSERT  UPDATE  DELETE
+orders  0       2       0
+`,
+  );
+  assert.match((await undo(...filters, '--except', `${partial}`)).stderr, /--skip-conflicts/);
+  assert.equal(existsSync(output), false);
+  assert.equal((await undo(...filters, '--skip-partial', '--skip-conflicts')).code, 0);
+  assert.match((await undo(`${whole}`)).stderr, /undo.sql exists/);
+  assert.equal(await incident.apply(readFileSync(output, 'utf8')), '');
+  assert.deepEqual(incident.query('SELECT cents, edits FROM orders'), [
+    [10, 0],
+    [5, 2],
+    [30, 0],
+  ]);
+});

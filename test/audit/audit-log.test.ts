@@ -5,8 +5,8 @@ import { mkdirSync, mkdtempSync, readFileSync, rmdirSync, rmSync, writeFileSync 
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { AuditLog } from '#audit/audit-log.ts';
-import { auditFiles } from '#audit/audit-writer.ts';
+import { AuditLog, createChildRecorder } from '#audit/audit-log.ts';
+import { auditFiles, readsPath } from '#audit/audit-writer.ts';
 import { verifyAudit } from '#audit/chain.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { threadIdleMs } from '#io/start-thread.ts';
@@ -132,4 +132,26 @@ test('an idle thread exits; the next one continues the chain and notices changes
   assert.match(lines().join(), /the file was changed/);
   assert.deepEqual([audit.state.lines, alarms.active[0]?.name], [3, 'audit_changed']);
   await audit.close({ event: 'stop' });
+});
+
+test('AUD-12 a flood of reads displaces no other event, and each is kept or counted', async (context) => {
+  const { path, open, lines } = setUp(context);
+  const audit = open();
+  const record = createChildRecorder(audit);
+  const count = 4000;
+  for (let at = 0; at < count; at++) void record({ event: 'read', sql: 'x'.repeat(1000) });
+  assert.equal(await record({ event: 'administration' }), true);
+  await audit.close({ event: 'stop' });
+  assert.deepEqual(
+    lines().map((line) => JSON.parse(line).event),
+    ['administration', 'stop'],
+  );
+  const files = auditFiles(readsPath(path), systemFiles);
+  assert.equal(verifyAudit(files, systemFiles).fault, undefined);
+  const events = files
+    .flatMap((file) => readFileSync(file, 'utf8').trim().split('\n'))
+    .map((line) => JSON.parse(line));
+  const dropped = count - events.filter(({ event }) => event === 'read').length;
+  assert.ok(dropped > 0);
+  assert.deepEqual([audit.state.lost, events.at(-1).repeated], [dropped, dropped]);
 });

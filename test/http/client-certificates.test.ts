@@ -1,5 +1,6 @@
 // Client certificates as identity: real certificates of the client CA over real TLS.
 import assert from 'node:assert/strict';
+import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { Agent, get } from 'node:https';
@@ -19,6 +20,7 @@ import { httpsServerOptions } from '#tls/tls-options.ts';
 import {
   basic,
   openTestApiServer,
+  recordProposals,
   type TestApiServer,
   testAuthority,
   testCertificate,
@@ -62,6 +64,19 @@ test('a certificate authenticates a user with the permissions from the auth file
   assert.equal((await send('GET', '/db/query?q=SELECT+1', { identity })).status, 200);
   const write = await send('POST', '/db/execute', { identity, body: '["SELECT 1"]' });
   assert.equal(write.status, 403);
+});
+
+test('AUD-11 a forwarded write records the serial of its certificate', async (context) => {
+  const [follower, leader] = [await setUp(context), await openTestApiServer(context)];
+  follower.backend.viewOverrides = { role: 'follower' };
+  follower.backend.leaderApiServer = leader.apiServer.serveForwarded;
+  const commands = recordProposals(leader.backend);
+  const identity = identityOf('only-execute');
+  await follower.send('POST', '/db/execute', { identity, body: '["CREATE TABLE t(a)"]' });
+  assert.equal(
+    commands[0]?.credentialId?.toUpperCase(),
+    new X509Certificate(identity.cert).serialNumber,
+  );
 });
 
 test('a certificate of an unlisted user is refused', async (context) => {

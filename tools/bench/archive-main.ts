@@ -2,9 +2,8 @@
 // replay with that of the writes. The argument is the length of a run in seconds.
 // All clusters have three nodes, and the store is a directory on their disk. Needs wrk.
 // With --restore-mb=SIZE, it times the restore of a database of that size instead.
+// With --undo-rows=COUNT, it times the undo of a delete of that many rows.
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -13,13 +12,14 @@ import { eventually, removeDirectory } from '#test/e2e/support/cluster.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { currentPrograms } from '../bundle.mjs';
 import { servers, startStockade } from './clusters.ts';
-import { memoryMiBOf } from './process-tree.ts';
+import { measureCommand } from './measure-command.ts';
 import { measureLargeRestore } from './restore.ts';
+import { measureUndo } from './undo.ts';
 import { literalUpdate } from './workloads.ts';
 import { alternate } from './wrk.ts';
 
 const { values, positionals } = parseArgs({
-  options: { 'restore-mb': { type: 'string' } },
+  options: { 'restore-mb': { type: 'string' }, 'undo-rows': { type: 'string' } },
   allowPositionals: true,
 });
 const seconds = Number(positionals[0] ?? 8);
@@ -32,20 +32,9 @@ const stopServers = () => Promise.all(servers.map((server) => killAndWait(server
 const measureRestore = async () => {
   const store = `--store=${join(directory, 'archived', 'backups.json')}`;
   const args = [program, 'restore', store, `--output=${join(directory, 'restored.sqlite')}`];
-  const startMs = performance.now();
-  const restore = spawn(process.execPath, args);
-  let [output, peakMiB] = ['', 0];
-  restore.stderr.on('data', (chunk: Buffer) => {
-    output += chunk.toString();
-  });
-  const sampling = setInterval(() => {
-    peakMiB = Math.max(peakMiB, memoryMiBOf([restore.pid ?? 0]));
-  }, 500);
-  const [code] = await once(restore, 'close');
-  clearInterval(sampling);
-  assert.equal(code, 0, output);
-  const entries = Number(/up to entry (\d+)/.exec(output)?.[1]);
-  return { entries, rate: (1000 * entries) / (performance.now() - startMs), peakMiB };
+  const restore = await measureCommand(args);
+  const entries = Number(/up to entry (\d+)/.exec(restore.stderr)?.[1]);
+  return { entries, rate: entries / restore.seconds, peakMiB: restore.peakMiB };
 };
 
 /** Runs alone, because its drills would slow the other clusters. */
@@ -83,11 +72,14 @@ const measureArchive = async (): Promise<readonly string[]> => {
   ];
 };
 
+const measure = (): Promise<readonly string[]> => {
+  const { 'restore-mb': megabytes, 'undo-rows': rows } = values;
+  if (megabytes) return measureLargeRestore(program, Number(megabytes));
+  return rows ? measureUndo(program, directory, Number(rows)) : measureArchive();
+};
+
 try {
-  const { 'restore-mb': megabytes } = values;
-  const lines = await (megabytes
-    ? measureLargeRestore(program, Number(megabytes))
-    : measureArchive());
+  const lines = await measure();
   process.stdout.write(`${lines.join('\n')}\n`);
 } finally {
   await stopServers();

@@ -57,7 +57,7 @@ const checkOfParents = (
   };
 };
 
-/** As in SQLite, the parent's collation and affinity apply. The `+` removes the child's affinity. */
+/** As in SQLite, the parent's collation and affinity apply. `+` removes the child's affinity. */
 const isOrphan = (alias: string, { child, parent }: ForeignKey): string => {
   const hasKey = child.names.map((name) => `${alias}.${quoteName(name)} NOTNULL`).join(' AND ');
   const isParent = `${rowValue('p', parent)} = ${rowValue(`+${alias}`, child)}`;

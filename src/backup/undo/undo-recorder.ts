@@ -11,6 +11,7 @@ import type { FileSystem } from '#io/file-system.ts';
 import { isLoadStep } from '#protocol/load-step.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/types.ts';
+import { splitScript } from '#sql/split-sql.ts';
 import { NetChanges } from './net-changes.ts';
 import { cannotUndo } from './report.ts';
 import { type EntryChanges, RowFinder } from './row-finder.ts';
@@ -83,7 +84,10 @@ export class UndoRecorder implements ReplayObserver {
   }
 
   #addChosen(entry: Entry, { rows }: EntryChanges, schema: Schema): void {
-    for (const text of new Set(writeIn(entry)?.statements.map(({ sql }) => sql))) {
+    const texts = new Set(writeIn(entry)?.statements.map(({ sql }) => sql));
+    for (const { text } of texts.values().flatMap(splitScript)) {
+      // The script of an earlier undo creates triggers again as they were.
+      if (schema.triggers.some(({ sql }) => sql === text)) continue;
       const name = findUntrackedWrite(text, schema);
       if (name !== undefined)
         throw cannotUndo(entry.index, `it writes to ${name}, which is not an ordinary table`);

@@ -120,6 +120,8 @@ export const loadFile = async (client: ApiClient, file: string, replace = false)
   const failure = findLoadError(response)?.slice(0, messageCharactersMax);
   if (failure === undefined) return;
   throw new CodedError('bad_request', `the load did not complete: ${failure}`, {
-    hint: 'SQL text adds to the database. To replace the database with a dump: stockade restore FILE --force --replace',
+    hint: failure.includes('already exists')
+      ? 'SQL text adds to the database. To replace the database with a dump: stockade restore FILE --force --replace'
+      : 'The transaction with this statement was rolled back, and nothing after it has run.',
   });
 };

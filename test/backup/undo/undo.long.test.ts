@@ -204,6 +204,29 @@ test('an undo passes checkpoints and a VACUUM, keeps counters, and can be undone
   assert.deepEqual(incident.state(), damaged);
 });
 
+test('a delete of 100,000 rows is a long load, which fails as a whole if a key was taken', async (t) => {
+  const fill = `${withNumbers(100_000)} INSERT INTO customer SELECT i + 2, i, hex(randomblob(20)) FROM n`;
+  const incident = await Incident.open(t, shop, fill);
+  const before = incident.state();
+  const index = incident.writeAs('thief', 'DELETE FROM customer');
+  await incident.archive();
+  const { stdout: script, stderr } = await stockade([
+    'undo',
+    `${index}`,
+    '--store',
+    incident.storeFile,
+    '--output',
+    '-',
+  ]);
+  assert.match(stderr, /customer +100002 .*writes will wait or fail.*a gap/s);
+  incident.writeAs('app', 'INSERT INTO customer(id) VALUES (100002)');
+  assert.match(await incident.apply(script, 'long'), /UNIQUE/);
+  assert.deepEqual(incident.query('SELECT id FROM customer'), [[100_002]]);
+  incident.writeAs('app', 'DELETE FROM customer');
+  assert.equal(await incident.apply(script, 'long'), '');
+  assert.deepEqual(incident.state(), before);
+});
+
 const search = 'CREATE VIRTUAL TABLE search USING fts5(a)';
 
 const irreversible: readonly { setup?: string; thief: string; app?: string; reason: RegExp }[] = [

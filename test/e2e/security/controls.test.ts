@@ -13,6 +13,7 @@ import { bodyBytesMax } from '#limits.ts';
 import { OidcIssuer } from '#test/auth/oidc-issuer.ts';
 import { extensionAt, needsCompiler } from '#test/db/extensions/support.ts';
 import { type Cluster, eventually, removeDirectory, timeoutMs } from '#test/e2e/support/cluster.ts';
+import { readFileIfExists } from '#test/e2e/support/formed-cluster.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
 import {
   endless,
@@ -496,6 +497,20 @@ test('every way in works for a user with only the permissions that it needs', as
     [writes],
   ]);
   await cluster.execute(0, ["DELETE FROM t WHERE v = 'allowed'"]);
+});
+
+test('AUD-12 reads are audited on every way in', async () => {
+  const cells = await createCells(entrancesExcept(), { audit_reads: true });
+  const paths = cluster.file.nodes.map(({ data }) => join(data, 'audit', 'audit.log.reads'));
+  for (const cell of cells) {
+    await run(cell, ["SELECT v FROM t WHERE v = 'private'"]);
+    const record = new RegExp(
+      `"user":"${cell.user.entry.username}","token":.*"tables":"t","sql":"SELECT v FROM t WHERE v = \\?`,
+    );
+    await eventually(`a log has ${record}`, async () =>
+      record.test(paths.map(readFileIfExists).join('')),
+    );
+  }
 });
 
 for (const withdrawal of withdrawals) {

@@ -7,8 +7,7 @@ import { type AuditEvent, EventAggregator } from '#audit/audit-event.ts';
 import { credentialIdOf } from '#auth/principal.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
 import type { Caller } from './caller.ts';
-import { redactSql } from './running-requests.ts';
-import { withoutRecordedError } from './statement-recorder.ts';
+import { redactSql, withoutRecordedError } from './running-requests.ts';
 
 const sqlCharactersMax = 1000;
 /** Bounds the tokenizing for one request. Its further texts share one event, without SQL. */

@@ -367,3 +367,6 @@ export const redactSql = (
   const isComplete = line.length <= charactersMax && prefix.length === text.length;
   return isComplete ? line : `${line.slice(0, charactersMax)}…`;
 };
+
+/** The authorizer may end a text with a NUL and an error message, which can quote a value. */
+export const withoutRecordedError = (text: string): string => text.replace(/\0.*/s, '…');

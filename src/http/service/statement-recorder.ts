@@ -14,7 +14,7 @@ import {
   statementCharactersMax,
 } from '#telemetry/statement-statistics.ts';
 import type { AuthorizedSql } from './authorize.ts';
-import { redactSql } from './running-requests.ts';
+import { redactSql, withoutRecordedError } from './running-requests.ts';
 
 export type RecordedSql = Pick<
   AuthorizedSql,
@@ -62,9 +62,6 @@ const variations: readonly (readonly [RegExp, string])[] = [
 
 /** A slice would keep the whole request in memory. */
 const copyOf = (text: string): string => Buffer.from(text).toString();
-
-/** The authorizer may end a text with a NUL and an error message, which can quote a value. */
-export const withoutRecordedError = (text: string): string => text.replace(/\0.*/s, '…');
 
 /** Redacts a text, and gives the calls of one statement the same form. */
 const normalize = (text: string, hidesDoubleQuoted: boolean): string => {

@@ -1,7 +1,7 @@
 // What the SQLite job of an undo tells its parent: a report, or why it refuses.
 import * as Type from 'typebox';
 import { CodedError } from '#errors.ts';
-import { fields, flag, type Message, text } from '#json/message-shape.ts';
+import { fields, flag, type Message, text, texts } from '#json/message-shape.ts';
 import { count } from '#json/shapes.ts';
 
 /** Further conflicts are only counted, so that a report fits one message. */
@@ -15,6 +15,8 @@ export const undoReportSchema = fields({
     maxItems: listedConflictsMax,
   }),
   conflictCount: count(),
+  /** Full-text indexes that differ from their content, both with and without the script. */
+  staleIndexes: texts,
   /** The script is too long for one write request; see docs/internals/formats/load.md. */
   isLongLoad: flag,
 });

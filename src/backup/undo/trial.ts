@@ -17,7 +17,7 @@ import { mayMoveRowids, type RowsStep, scriptSteps } from './script.ts';
 import { findStaleIndexes } from './virtual-tables.ts';
 
 export type TrialResult =
-  | { readonly kind: 'exact' }
+  | { readonly kind: 'exact'; readonly staleIndexes: readonly string[] }
   /** Without these rows, others may conflict too. */
   | { readonly kind: 'conflicts'; readonly conflicts: readonly Conflict[] }
   | { readonly kind: 'inexact'; readonly reason: string };
@@ -49,7 +49,7 @@ export const tryScript = (
   // An index of only some rows always differs from its content.
   const staleBefore = staleIndexes.length === 0 ? [] : findStaleIndexes(engine, schema);
   const stale = staleIndexes.find((name) => !staleBefore.includes(name));
-  if (stale === undefined) return { kind: 'exact' };
+  if (stale === undefined) return { kind: 'exact', staleIndexes };
   return { kind: 'inexact', reason: `the full-text index ${stale} would be out of date` };
 };
 

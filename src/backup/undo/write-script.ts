@@ -38,7 +38,7 @@ export const writeScript = (
   using functions = defineDeterministicFunctions(engine);
   functions.startEntry(clock.wallMs(), random.bytes(seedBytes));
   const schema = readSchema(engine);
-  const { batches, conflicts } = separateConflicts(engine, recorder, schema);
+  const { batches, conflicts, staleIndexes } = separateConflicts(engine, recorder, schema);
   const scriptPath = `${path}.sql`;
   const { request } = saveAndPlan(
     scriptPath,
@@ -53,6 +53,7 @@ export const writeScript = (
     })),
     conflicts: conflicts.slice(0, listedConflictsMax).map(describeConflict),
     conflictCount: conflicts.length,
+    staleIndexes,
     isLongLoad: request === undefined,
   };
 };
@@ -72,7 +73,7 @@ const separateConflicts = (
         throw cannotUndo(changes.firstIndexIn(table.name) ?? firstIndex, fault);
     }
     const result = tryOrExplain(engine, batches, schema);
-    if (result.kind === 'exact') return { batches, conflicts };
+    if (result.kind === 'exact') return { batches, conflicts, staleIndexes: result.staleIndexes };
     if (result.kind === 'inexact') throw cannotUndo(firstIndex, result.reason);
     const leftOut = new Set(result.conflicts.map(({ reversal }) => reversal));
     reversals = reversals.filter((reversal) => !leftOut.has(reversal));

@@ -71,6 +71,10 @@ const showResult = (
     `chosen entries: ${indexes.length}; the archive ends at entry ${index}, ${formatTime(timeMs)}`,
   );
   if (otherEngines.length > 0) inform(`warning: ${describeOtherEngines(otherEngines)}`);
+  for (const name of report.staleIndexes)
+    inform(
+      `warning: the full-text index ${name} already differs from its table, so it is not checked; it may need a rebuild`,
+    );
   if (report.conflictCount > 0) out.write(formatConflicts(report));
   const rows = report.tables.map(({ name, inserts, updates, deletes }) =>
     [name, inserts, updates, deletes].map(String),

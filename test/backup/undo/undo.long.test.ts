@@ -227,6 +227,12 @@ test('a delete of 100,000 rows is a long load, which fails as a whole if a key w
   assert.deepEqual(incident.state(), before);
 });
 
+test('a full-text index that was stale before is reported', async (t) => {
+  const incident = await Incident.open(t, shop, "INSERT INTO ft(ft) VALUES ('delete-all')");
+  incident.writeAs('thief', 'UPDATE orders SET cents = 0');
+  assert.deepEqual((await incident.undo()).staleIndexes, ['ft']);
+});
+
 const search = 'CREATE VIRTUAL TABLE search USING fts5(a)';
 
 const irreversible: readonly { setup?: string; thief: string; app?: string; reason: RegExp }[] = [

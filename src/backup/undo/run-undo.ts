@@ -81,9 +81,10 @@ const chooseWrites = async (
   const reachable = new Set(newest.segments);
   const [whole, partial] = [new Set<number>(), new Set<number>()];
   for await (const { write, segment } of readWrites([...segments], options)) {
-    const { index, statements } = write;
-    if (except.has(index) || (named.size > 0 && !named.has(index))) continue;
-    if (filter.select(write).length === 0) continue;
+    const { index, user, statements } = write;
+    // A period does not choose the cluster's own maintenance, which has no user.
+    const isCandidate = named.size > 0 ? named.has(index) : user !== '';
+    if (!isCandidate || except.has(index) || filter.select(write).length === 0) continue;
     if (!reachable.has(segment)) {
       const place = `timeline ${segment.timeline} of cluster ${segment.cluster}`;
       throw outOfReach(index, `it is in ${place}, and a gap separates it from the newest state`);

@@ -92,9 +92,7 @@ export const restoreDatabase = async (
   await using job = options.startSqlite({ directory: `${path}.replay` });
   const { base, end } = await replayInJob(job, plan, options);
   const content =
-    plan.lastIndex > index
-      ? await job.calls.verify({ path: job.path, isPrivateCopy: true })
-      : base;
+    plan.lastIndex > index ? await job.calls.verify({ path: job.path, isPrivateCopy: true }) : base;
   await job.moveResult(path);
   const { digest, rows } = content;
   return {

@@ -1,9 +1,9 @@
 // All that backups, restores and drills do with SQLite. It needs no store, key or socket.
 import { dirname } from 'node:path';
-import { verifyBackupFile } from '#db/backup/backup-state.ts';
-import { writeVerifiedCopy } from '#db/backup/verified-copy.ts';
 import { UndoRecorder } from '#backup/undo/undo-recorder.ts';
 import { writeScript } from '#backup/undo/write-script.ts';
+import { verifyBackupFile } from '#db/backup/backup-state.ts';
+import { writeVerifiedCopy } from '#db/backup/verified-copy.ts';
 import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
 import { convertFile } from '#db/load/convert-file.ts';
 import { lastLoadId } from '#db/load/load-store.ts';

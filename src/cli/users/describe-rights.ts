@@ -33,6 +33,7 @@ export const describeRights = (user: UserEntry): string => {
     'write timeout': describeTime(user.write_timeout_ms),
     'libSQL reads': user.libsql_read_level,
     freshness: describeTime(user.libsql_freshness_ms),
+    audit: user.audit_reads === true ? 'its reads are recorded' : undefined,
   };
   const lines = Object.entries(rights)
     .filter(([, right]) => right !== undefined)

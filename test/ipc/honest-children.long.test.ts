@@ -86,7 +86,10 @@ test('IPC-11 a bug in a handler fails its call, while a forbidden call costs the
     kill: JSON.parse,
     // As a peer can nest its reply.
     status: async () => JSON.parse('['.repeat(100_000) + ']'.repeat(100_000)),
-    recordAudit: createChildRecorder({ record: () => assert.fail() }),
+    recordAudit: createChildRecorder({
+      countDroppedRead: () => assert.fail(),
+      record: () => assert.fail(),
+    }),
   });
   await assert.rejects(node.kill('{'), { code: 'internal' });
   await assert.rejects(node.status(), { code: 'internal' });

@@ -19,6 +19,12 @@ interface OpenArchive {
   readonly claim: Claim;
 }
 
+interface AppendRequest {
+  readonly timeline: number;
+  readonly entries: readonly Entry[];
+  readonly isBeginning: boolean;
+}
+
 export const createArchiveService = (
   openStore: (settings: StoreSettings) => Promise<BackupStore>,
   { clock, random }: Pick<NodeEffects, 'clock' | 'random'>,
@@ -47,9 +53,9 @@ export const createArchiveService = (
       return writer.sweep(async () => surveyOf(await readCatalog(store, cluster), cluster, known));
     },
 
-    append: ({ timeline, entries }: { timeline: number; entries: readonly Entry[] }) => {
+    append: ({ timeline, entries, isBeginning }: AppendRequest) => {
       const { cluster, writer } = opened();
-      return writer.append({ cluster, timeline }, entries);
+      return writer.append({ cluster, timeline }, entries, isBeginning);
     },
 
     /** `removeError` says why merged segments cannot be deleted, or is empty. */

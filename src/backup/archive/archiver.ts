@@ -476,10 +476,12 @@ export class Archiver extends EventEmitter<{ started: []; forked: []; moved: [] 
     }
     const previousEnd = this.#knownEnd?.index;
     const firstIndex = fromIndex ?? feed.settledIndex;
-    const earlier = fromIndex === undefined ? await this.#readBackToWrite(firstIndex) : [];
-    await this.#append(session, timeline, firstIndex);
+    // A branch has the past of its parent instead.
+    const isBeginning = fromIndex === undefined;
+    const earlier = isBeginning ? await this.#readBackToWrite(firstIndex) : [];
+    await this.#append(session, timeline, firstIndex, isBeginning);
     // These go second: on their own, they could look like the end of another writer's history.
-    if (earlier.length > 0) await calls.append({ timeline, entries: earlier });
+    if (earlier.length > 0) await calls.append({ timeline, entries: earlier, isBeginning });
     if (timeline === 1) return;
     // Another writer may have reacted to the first claim before there was anything to see.
     await calls.takeClaim();
@@ -535,7 +537,12 @@ export class Archiver extends EventEmitter<{ started: []; forked: []; moved: [] 
     };
   }
 
-  async #append(session: Session, timeline: number, fromIndex: number): Promise<void> {
+  async #append(
+    session: Session,
+    timeline: number,
+    fromIndex: number,
+    isBeginning = false,
+  ): Promise<void> {
     // Barriers after the last write would need a second upload, and most of them can wait.
     const entries = firstSegmentOf(await this.#read(fromIndex, uploadBytesMax));
     if (entries.length === 0) {
@@ -543,7 +550,7 @@ export class Archiver extends EventEmitter<{ started: []; forked: []; moved: [] 
         hint: 'The archive starts again from a new backup.',
       });
     }
-    session.last = await session.job.calls.append({ timeline, entries });
+    session.last = await session.job.calls.append({ timeline, entries, isBeginning });
     this.#last = session.last;
   }
 

@@ -16,7 +16,7 @@ import { CodedError, describeFailure, messageOf } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
 import { entryDigest } from '#log/entry-digest.ts';
-import { decodeBatch, encodeBatch } from '#log/log-record.ts';
+import { decodeBatch, encodeBatch, type LogRecord } from '#log/log-record.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import { formatOf, formatVersion, noBytes } from '#protocol/protobuf.ts';
 import { type Entry, logIndex, term } from '#raft/types.ts';
@@ -84,20 +84,33 @@ export class SegmentWriter {
   /**
    * Stores consecutive entries, and returns the segment that has the last of them.
    *
+   * @param isBeginning see {@link ArchivedEntry}
    * @throws CodedError `store_failed`, `disk_full`, `config_invalid`
    */
-  async append(timeline: TimelineId, entries: readonly Entry[]): Promise<Segment> {
+  async append(
+    timeline: TimelineId,
+    entries: readonly Entry[],
+    isBeginning = false,
+  ): Promise<Segment> {
     const first = firstSegmentOf(entries);
-    const segment = await this.#appendSegment(timeline, first);
+    const segment = await this.#appendSegment(timeline, first, isBeginning);
     const barriers = entries.slice(first.length);
     return barriers.length === 0 ? segment : this.#appendSegment(timeline, barriers);
   }
 
-  async #appendSegment(timeline: TimelineId, entries: readonly Entry[]): Promise<Segment> {
+  async #appendSegment(
+    timeline: TimelineId,
+    entries: readonly Entry[],
+    isBeginning = false,
+  ): Promise<Segment> {
     const own = { ...timeline, ...this.#describe(entries) };
-    const batch = encodeBatch(
-      entries.map((entry) => ({ kind: 'entry', entry: withoutRecords(entry) })),
+    const records = entries.map(
+      (entry): LogRecord => ({ kind: 'entry', entry: withoutRecords(entry) }),
     );
+    // As in the log, this record says that the entries do not follow those before it.
+    if (isBeginning)
+      records.unshift({ kind: 'snapshot', index: logIndex(own.firstIndex - 1), term: term(0) });
+    const batch = encodeBatch(records);
     const previous = this.#parts.at(-1)?.segment;
     const follows =
       previous?.timeline === own.timeline && previous.lastIndex + 1 === own.firstIndex;
@@ -187,6 +200,11 @@ export class SegmentWriter {
   }
 }
 
+export interface ArchivedEntry extends Entry {
+  /** A leader began its timeline here, so any earlier entries in it may be another writer's. */
+  readonly isBeginning?: true;
+}
+
 /** A store, and the age private keys for it. */
 export interface ArchiveSource {
   readonly store: BackupStore;
@@ -204,7 +222,7 @@ export async function* readEntries(
   segments: readonly Segment[],
   afterIndex = 0,
   lastIndex = Number.POSITIVE_INFINITY,
-): AsyncGenerator<readonly Entry[]> {
+): AsyncGenerator<readonly ArchivedEntry[]> {
   let readIndex = afterIndex;
   for (const segment of segments) {
     if (readIndex >= lastIndex) return;
@@ -254,16 +272,21 @@ const download = async (store: BackupStore, segment: Segment): Promise<Buffer> =
 const readSegment = async (
   { store, identities }: ArchiveSource,
   segment: Segment,
-): Promise<readonly Entry[]> => {
+): Promise<readonly ArchivedEntry[]> => {
   const { name, firstIndex, lastIndex } = segment;
   const content = await download(store, segment);
   const compressed = name.endsWith('.age')
     ? await buffer(decrypt(Readable.from([content]), identities))
     : content;
-  let entries: readonly Entry[];
+  let entries: readonly ArchivedEntry[];
   try {
     const records = decodeBatch(gunzipSync(compressed, { maxOutputLength: segmentBytesMax }));
-    entries = records.flatMap((record) => (record.kind === 'entry' ? record.entry : []));
+    entries = records.flatMap((record, at): ArchivedEntry | [] => {
+      if (record.kind !== 'entry') return [];
+      return records[at - 1]?.kind === 'snapshot'
+        ? { ...record.entry, isBeginning: true }
+        : record.entry;
+    });
   } catch (error) {
     throw damaged(segment, `cannot be decoded (${messageOf(error)})`);
   }

@@ -2,15 +2,18 @@
 //
 // Two writers can add to one timeline before either notices the other. Each of them stores all its
 // entries from where they part, and stores a backup only after the entries in it. So wherever a
-// replay would pass from one history to the other, segments overlap and differ.
+// replay would pass from one history to the other, segments overlap and differ. The exception is
+// two writers that both begin the timeline, at different entries. A writer has no backup from
+// before its own beginning, so a replay never passes a beginning.
 import {
+  type ArchivedEntry,
   type ArchiveSource,
   archivedDigest,
   endsWithWrite,
   readEntries,
 } from '#backup/archive/segments.ts';
 import { overlappingSegments } from '#backup/forks/histories.ts';
-import type { Segment } from '#backup/store/object-names.ts';
+import type { Backup, Segment } from '#backup/store/object-names.ts';
 import { isUnusableObject } from '#backup/store/store-error.ts';
 import { CodedError } from '#errors.ts';
 import type { Entry } from '#raft/types.ts';
@@ -32,10 +35,11 @@ export async function* readPlannedEntries(
     .filter((segment) => segment.lastIndex <= backup.index && endsWithWrite(segment))
     .reduce((highest, segment) => Math.max(highest, segment.lastIndex), 0);
   const relevant = all.filter((one) => one.lastIndex >= fromIndex && one.firstIndex <= lastIndex);
-  await requireEqualOverlaps(source, overlappingSegments(relevant), lastIndex);
+  await requireEqualOverlaps(source, overlappingSegments(relevant), backup, lastIndex);
   const segmentsByEnd = Map.groupBy(relevant, (segment) => segment.lastIndex);
   for await (const entries of readEntries(source, run.segments, backup.index, lastIndex)) {
     for (const entry of entries) requireNamedDigest(entry, segmentsByEnd.get(entry.index));
+    requireNoBeginning(entries, backup);
     yield entries;
   }
 }
@@ -44,13 +48,16 @@ export async function* readPlannedEntries(
 const requireEqualOverlaps = async (
   source: ArchiveSource,
   segments: readonly Segment[],
+  backup: Backup,
   lastIndex: number,
 ): Promise<void> => {
   const digests = new Map<number, string>();
   for (const segment of segments) {
     // No later segment has these entries, and forgetting them bounds the memory.
     for (const index of digests.keys()) if (index < segment.firstIndex) digests.delete(index);
-    for (const entry of await readIfIntact(source, segment, lastIndex)) {
+    const entries = await readIfIntact(source, segment, lastIndex);
+    requireNoBeginning(entries, backup);
+    for (const entry of entries) {
       const digest = archivedDigest(entry);
       if (digest !== (digests.get(entry.index) ?? digest)) throw mixedError(segment, entry);
       digests.set(entry.index, digest);
@@ -63,13 +70,23 @@ const readIfIntact = async (
   source: ArchiveSource,
   segment: Segment,
   lastIndex: number,
-): Promise<readonly Entry[]> => {
+): Promise<readonly ArchivedEntry[]> => {
   try {
     return (await Array.fromAsync(readEntries(source, [segment], 0, lastIndex))).flat();
   } catch (error) {
     if (isUnusableObject(error)) return [];
     throw error;
   }
+};
+
+const requireNoBeginning = (entries: readonly ArchivedEntry[], backup: Backup): void => {
+  const beginning = entries.find(({ isBeginning, index }) => isBeginning && index > backup.index);
+  if (beginning === undefined) return;
+  throw new CodedError(
+    'backup_invalid',
+    `timeline ${backup.timeline} mixes two histories: a second one begins at entry ${beginning.index}`,
+    { hint: `Restore another timeline, or with --before ${beginning.index}.` },
+  );
 };
 
 /** Leaders and drills rely on the names, so an entry must match each segment that ends with it. */

@@ -157,6 +157,17 @@ test('a leader whose log begins after the last write continues the running archi
   assert.equal(original.timeline, 1);
 });
 
+test('two writers that begin one timeline at adjacent entries are not joined', async () => {
+  const { store, original } = await start(false);
+  const copy = original.copy();
+  await perform(copy, ['restart', 'write', 'write', 'delayUpload', 'work']);
+  await perform(original, ['restart', 'write', 'work', 'backUp']);
+  copy.stop();
+  await copy.deliver();
+  assert.equal(await restore(store, {}), undefined);
+  assert.equal((await restore(store, { before: 4 }))?.writes, '<original 3>');
+});
+
 test('merged segments still show whose last write they have', async () => {
   const { store, original } = await start(false);
   await perform(original, ['work', 'backUp']);

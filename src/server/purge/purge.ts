@@ -96,8 +96,10 @@ export class Purge {
 
   async #startBackup(): Promise<PurgeResult> {
     const { backups, writes, config, effects } = this.#node;
-    // Retention keeps the segment that has a backup's last entry. After this barrier, that is not
-    // one of the segments with the sealed entries, which are all archived by now.
+    // Retention keeps the segment that has a backup's last entry, so that segment must not hold
+    // sealed entries, which are all archived by now. A new session never merges the segments of
+    // the previous one, and the barrier makes the backup end in the new session.
+    backups?.archiver.reconnect();
     const barrier = new Promise<WriteReply>((reply) => writes.sequencer.submitBarrier(reply));
     const { index } = accepted(await barrier);
     if (backups === undefined)

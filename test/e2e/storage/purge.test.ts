@@ -153,7 +153,8 @@ test('of 5,000 deleted markers, none stays on a member, or in the store after it
     assert.match(output, /tables places,.*later than 20.*free blocks.*bucket/s);
     const index = Number(/before entry (\d+)/.exec(output)?.[1]);
     await eventually('the backup is stored', async () => {
-      const { backups } = JSON.parse((await cluster.request(0, '/status')).text);
+      const leader = Number(/n(\d): starting a backup/.exec(output)?.[1]) - 1;
+      const { backups } = JSON.parse((await cluster.request(leader, '/status')).text);
       return backups.last_stored?.index >= index;
     });
     assert.match(readFileIfExists(join(cluster.data(2), 'data/audit/audit.log')), /erase for n2/);

@@ -50,6 +50,7 @@ export class ProgressWatch {
     const followers = new FollowerProgress({
       raft,
       isConnected: (name) => transport.isFlowing(name),
+      partialBytesFrom: (name) => transport.partialBytes(name),
     });
     this.#options = options;
     this.#followers = followers;

@@ -32,7 +32,12 @@ const createLeader = (node = createLeaderOfThree()) => {
   const connected = new Set([b, c]);
   const writer = new WriterProgress();
   const disk = new DiskLatency(alarms);
-  const followers = new FollowerProgress({ raft, isConnected: (name) => connected.has(name) });
+  const arriving = new Map<NodeId, number>();
+  const followers = new FollowerProgress({
+    raft,
+    isConnected: (name) => connected.has(name),
+    partialBytesFrom: (name) => arriving.get(name) ?? 0,
+  });
   let successor: NodeId | undefined;
   const progress = new LeaderProgress({
     self: a,
@@ -69,7 +74,7 @@ const createLeader = (node = createLeaderOfThree()) => {
       event(tick);
       return undefined;
     });
-  return { node, raised, conditions, connected, disk, followers, progress, run, runWith };
+  return { node, raised, conditions, connected, arriving, disk, followers, progress, run, runWith };
 };
 
 test('a writer that hangs ends the leadership after five seconds', () => {
@@ -135,6 +140,16 @@ test('a large entry on a slow link is no stall, unless it always breaks off', ()
     runWith((tick) => followers.recordPartial(b, 1000 * (tick % 3))),
     /^hands over/,
   );
+});
+
+test('nor is a wait behind a forwarded request, for as long as that advances', () => {
+  const { node, arriving, run, runWith } = createLeader();
+  propose(node, 'x');
+  assert.equal(
+    runWith((tick) => arriving.set(b, 500 * (1 + tick))),
+    'stays',
+  );
+  assert.equal(run(), 'hands over at 4');
 });
 
 test('a leader stays if the others could not elect one', () => {

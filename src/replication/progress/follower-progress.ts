@@ -2,6 +2,10 @@
 // are small, have their own connection and need no disk. Nor can the match index alone, because one
 // entry may need minutes on a slow link. So followers also report how much of it has arrived.
 //
+// A follower's acknowledgements queue behind the requests that it forwards. That time is not
+// counted, or a large request on a slow link would unseat the leader. Nor does it reset the count,
+// so occasional large requests hide no stall.
+//
 // This module has no I/O and no clock of its own, so the simulator runs it.
 import { quorumValue } from '#raft/quorum.ts';
 import type { Follower, Raft } from '#raft/raft.ts';
@@ -11,6 +15,8 @@ export interface FollowerProgressOptions {
   readonly raft: Pick<Raft, 'softState' | 'membership' | 'followers' | 'lastIndex'>;
   /** Whether there is a working connection for entries and forwarded writes. */
   readonly isConnected: (name: NodeId) => boolean;
+  /** How much has arrived here of the follower's next frame, if only a part. */
+  readonly partialBytesFrom: (name: NodeId) => number;
 }
 
 /** A follower that has been behind since it reached `match`. */
@@ -18,6 +24,8 @@ interface Wait {
   readonly match: number;
   /** The most that it has reported. A frame that always breaks off at one point is no progress. */
   readonly partialBytes: number;
+  /** `partialBytesFrom` at the last tick. */
+  readonly incomingBytes: number;
   readonly stalledTicks: number;
 }
 
@@ -43,7 +51,7 @@ export class FollowerProgress {
   recordPartial(name: NodeId, partialBytes: number): void {
     const wait = this.#waits.get(name);
     if (wait === undefined || partialBytes <= wait.partialBytes) return;
-    this.#waits.set(name, { match: wait.match, partialBytes, stalledTicks: 0 });
+    this.#waits.set(name, { ...wait, partialBytes, stalledTicks: 0 });
   }
 
   /** Call it every `progressTickMs`. */
@@ -52,13 +60,17 @@ export class FollowerProgress {
     if (softState.term !== this.#term) this.#waits.clear();
     this.#term = softState.term;
     for (const follower of followers) {
-      const { node, match } = follower;
-      const wait = this.#waits.get(node);
-      if (!this.#isAwaited(follower)) this.#waits.delete(node);
-      else if (wait?.match !== match)
-        this.#waits.set(node, { match, partialBytes: 0, stalledTicks: 0 });
-      else this.#waits.set(node, { ...wait, stalledTicks: wait.stalledTicks + 1 });
+      if (this.#isAwaited(follower)) this.#waits.set(follower.node, this.#nextWait(follower));
+      else this.#waits.delete(follower.node);
     }
+  }
+
+  #nextWait({ node, match }: Follower): Wait {
+    const wait = this.#waits.get(node);
+    const incomingBytes = this.#options.partialBytesFrom(node);
+    if (wait?.match !== match) return { match, partialBytes: 0, incomingBytes, stalledTicks: 0 };
+    const isLinkBusy = incomingBytes > 0 && incomingBytes !== wait.incomingBytes;
+    return { ...wait, incomingBytes, stalledTicks: wait.stalledTicks + (isLinkBusy ? 0 : 1) };
   }
 
   #isAwaited({ node, match, needsSnapshot }: Follower): boolean {

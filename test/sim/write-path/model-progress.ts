@@ -21,7 +21,7 @@ export const watchProgress = (world: World, incarnation: Incarnation, model: Mod
   const isConnected = (name: NodeId): boolean => world.isConnected(name, id);
   const writer = new WriterProgress();
   const disk = new DiskLatency(alarms);
-  const followers = new FollowerProgress({ raft, isConnected });
+  const followers = new FollowerProgress({ raft, isConnected, partialBytesFrom: () => 0 });
   const pendingMs = (): number =>
     timeScale * (world.queue.now - (incarnation.syncingSinceMs ?? world.queue.now));
   const isStorageStalled = (): boolean => pendingMs() > stallTicks * progressTickMs;

@@ -185,7 +185,6 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     raft,
     driver,
     sequencer,
-    feed,
     transport,
     calls,
     electionMs,

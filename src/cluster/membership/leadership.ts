@@ -14,7 +14,6 @@ import { pollUntil, withTimeout } from '#io/timers.ts';
 import { backendRefusalOf } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type NodeId, nodeId } from '#raft/types.ts';
-import type { ApplyFeed } from '#replication/apply-feed.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { Sequencer } from '#replication/sequencer.ts';
 import type { Logger } from '#telemetry/logger.ts';
@@ -38,11 +37,15 @@ export interface LeadershipOptions {
   readonly self: NodeName;
   readonly raft: Pick<
     Raft,
-    'softState' | 'membership' | 'followers' | 'transferLeadership' | 'reportStalled'
+    | 'softState'
+    | 'membership'
+    | 'followers'
+    | 'commitIndex'
+    | 'transferLeadership'
+    | 'reportStalled'
   >;
   readonly driver: Pick<RaftDriver, 'drain'>;
   readonly sequencer: Pick<Sequencer, 'pause' | 'resume' | 'mayTransfer'>;
-  readonly feed: Pick<ApplyFeed, 'appliedIndex'>;
   readonly transport: Pick<Transport, 'isUp'>;
   readonly calls: PeerCalls;
   /** `raft.electionMs`. */
@@ -104,7 +107,7 @@ export class Leadership {
   }
 
   /**
-   * The first step of a stop: waits until a successor has applied what this node has now. This and
+   * The first step of a stop: waits until a successor has applied what is committed now. This and
    * all later transfers share one `catchUpMs`. Never rejects.
    */
   async prepareToStop(): Promise<void> {
@@ -239,12 +242,13 @@ export class Leadership {
   }
 
   /**
-   * Resolves to the first voter that has applied what this node has now. That is `to`, or if that
+   * Resolves to the first voter that has applied what is committed now. That is `to`, or if that
    * is empty, any that can serve. Undefined at the deadline, or once no such voter is left.
    */
   async #awaitApplied(to: string, deadlineMs: number): Promise<NodeId | undefined> {
-    const { feed, calls, clock } = this.#options;
-    const { appliedIndex } = feed;
+    const { raft, calls, clock } = this.#options;
+    // This node may be behind too: all nodes run a VACUUM or a load only after its commit.
+    const { commitIndex } = raft;
     const first = Promise.withResolvers<NodeId>();
     let isDecided = false;
     const isCandidate = (name: NodeId): boolean =>
@@ -253,7 +257,7 @@ export class Leadership {
     const isDoneWith = async (name: NodeId): Promise<boolean> => {
       if (isDecided || !isCandidate(name) || clock.monotonicMs() > deadlineMs) return true;
       const reply = await calls.tryCall(name, peerCalls.describe, null, transferRequestMs);
-      if (reply === undefined || reply.appliedIndex < appliedIndex) return false;
+      if (reply === undefined || reply.appliedIndex < commitIndex) return false;
       isDecided = true;
       first.resolve(name);
       return true;

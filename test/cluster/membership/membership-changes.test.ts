@@ -111,7 +111,6 @@ const createLeader = (context: TestContext) => {
     leadership: new Leadership({
       ...options,
       sequencer: idleSequencer(),
-      feed: { appliedIndex: logIndex(0) },
       catchUpMs: 0,
       blockMs: 0,
     }),

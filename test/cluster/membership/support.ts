@@ -1,7 +1,6 @@
 // A leader whose transfers are recorded, and never complete.
 import { Leadership, type LeadershipOptions } from '#cluster/membership/leadership.ts';
 import { nodeNameFrom } from '#identity/names.ts';
-import { logIndex } from '#raft/types.ts';
 import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
 
 export const idleSequencer = () => ({
@@ -26,6 +25,7 @@ export const createLeadership = (
       isStalled: node === stalled,
       needsSnapshot: node === behind,
     })),
+    commitIndex: 7,
     reportStalled: () => undefined,
     transferLeadership: (to: string) => void events.push(to),
   } as unknown as LeadershipOptions['raft'];
@@ -38,7 +38,6 @@ export const createLeadership = (
     transport: { isUp: (name) => name !== down },
     calls,
     sequencer,
-    feed: { appliedIndex: logIndex(7) },
     electionMs: 600,
     catchUpMs,
     blockMs: 5000,

@@ -41,7 +41,7 @@ import {
 } from './data-request.ts';
 import { forward } from './forwarding.ts';
 import { ReadTransactions, type TransactionLimits } from './read-transactions.ts';
-import { awaitLevel, type ReadLimits, Reads } from './reads.ts';
+import { awaitInherited, awaitLevel, lacksInherited, type ReadLimits, Reads } from './reads.ts';
 import {
   hasSql,
   type RunningRequest,
@@ -222,6 +222,10 @@ export class DataService {
     const isLeader = backend.view.role === 'leader';
     const mayOnlyRead = running.isReadOnly || request.kind === 'request';
     if (!isLeader && !(mayOnlyRead && level === 'none')) return forward(backend, running, level);
+    // Descriptions and refusals come from the schema alone, so the wait precedes authorization.
+    const isDefaultRead = request.kind === 'query' && level === 'weak';
+    if ((isDefaultRead || request.kind === 'describe') && lacksInherited(backend))
+      return awaitInherited(backend, running).then(() => this.#route(running, level));
     if (isTransactionStep(request.kind)) return runTransactionStep(this.#steps, running);
     if (request.kind === 'load-step') {
       running.enter('proposed');

@@ -50,22 +50,30 @@ export const awaitLevel = (
   running: RunningRequest,
   level: Level,
 ): Awaitable<LevelOutcome> => {
-  const { appliedIndex, inheritedIndex } = backend.view;
   if (level === 'none') return isStale(backend, running.options) ? stale : satisfied;
   if (level !== 'weak' || leaderSilentMs(backend) > 0) return awaitQuorum(backend, running, level);
-  return appliedIndex >= inheritedIndex ? satisfied : awaitInherited(backend, running);
+  return lacksInherited(backend) ? awaitInherited(backend, running) : satisfied;
 };
+
+/** Whether this node is a new leader that has yet to apply the entries of earlier leaders. */
+export const lacksInherited = ({ view }: Backend): boolean =>
+  view.appliedIndex < view.inheritedIndex;
 
 /**
  * Followers begin a statement only when the leader has finished it, so a new leader may need
  * minutes to apply writes that clients have long seen.
+ *
+ * @throws CodedError `not_ready` at the request's deadline, `not_leader`, `replica_differs`
  */
-const awaitInherited = async (backend: Backend, running: RunningRequest): Promise<LevelOutcome> => {
+export const awaitInherited = async (
+  backend: Backend,
+  running: RunningRequest,
+): Promise<LevelOutcome> => {
   for (;;) {
     running.enter('waiting');
-    const { role, appliedIndex, inheritedIndex, quarantined } = backend.view;
+    const { role, inheritedIndex, quarantined } = backend.view;
     if (role !== 'leader') throw new CodedError('not_leader', 'This node is no longer the leader');
-    if (appliedIndex >= inheritedIndex) return satisfied;
+    if (!lacksInherited(backend)) return satisfied;
     if (quarantined) throw new CodedError('replica_differs', replicaDiffersMessage);
     // A node that has forwarded the read gives up at the same deadline, and knows no reason.
     if (running.options.timeoutMs - running.elapsedMs < 2 * inheritedPollMs) {

@@ -57,6 +57,25 @@ test('a weak read on a new leader waits for inherited entries, and fails at its 
   assert.deepEqual([waits, backend.calls.readIndex], [50, 0]);
 });
 
+test('a new leader neither describes nor authorizes a read with its old schema', async (context) => {
+  const { send, backend } = await openTestApiServer(context);
+  backend.viewOverrides = { inheritedIndex: 9 };
+  assert.equal((await send('GET', `${selectOne}&timeout=100ms`, { user })).status, 503);
+  const earlyAuthorizations = backend.calls.authorize;
+  backend.whenApplied = async () => {
+    backend.viewOverrides = {};
+    await send('POST', '/db/execute', { user, body: '["CREATE TABLE migrated (total)"]' });
+    return true;
+  };
+  const requests = [{ type: 'describe', sql: 'SELECT * FROM migrated' }, { type: 'close' }];
+  const described = await send('POST', '/v2/pipeline', {
+    user,
+    body: JSON.stringify({ requests }),
+  });
+  assert.match(described.text, /"cols":\[\{"name":"total"/);
+  assert.equal(earlyAuthorizations, 0);
+});
+
 test('a read is retried on the next leader if the old one stays silent', async (context) => {
   let clockOffsetMs = 0;
   const { send, backend } = await openTestApiServer(context, {

@@ -10,6 +10,7 @@ import { conditionsOf, type Filter, keyFiltersOf, operators } from '#console/sql
 import { readForeignKeys } from '#console/sql/foreign-keys.ts';
 import {
   deleteSql,
+  guessTable,
   insertSql,
   isEditable,
   listTables,
@@ -113,6 +114,8 @@ test('an edit never replaces another row, and misses one that took over the rowi
   const [, second = []] = all(selectSql(table, [], undefined));
   assert.throws(() => changes(updateSql(table, second, new Map([['a', 1n]]))), /UNIQUE/);
   assert.throws(() => changes(insertSql(table, new Map([['a', 1n]]))), /UNIQUE/);
+  const guessed = await guessTable(() => Promise.resolve({ columns: ['a'], types: [''] }), 't');
+  assert.throws(() => changes(updateSql(guessed, second, new Map([['a', 1n]]))), /UNIQUE/);
   assert.equal(changes(deleteSql(table, [second])), 1);
   assert.equal(changes(insertSql(table, new Map())), 1);
   assert.equal(changes(deleteSql(table, [second])), 0);

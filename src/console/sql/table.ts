@@ -211,8 +211,9 @@ const rowConditionsOf = (
     : [`${rowidNameOf(table)} = ${literalOf(row[names.length] ?? null)}`, ...guards(names)];
 };
 
-/** `ON CONFLICT REPLACE` would delete another row. */
-const onConflictOf = ({ sql }: Table): string => (/\bREPLACE\b/i.test(sql) ? ' OR ABORT' : '');
+/** `ON CONFLICT REPLACE` would delete another row. A guessed table, without `sql`, may have it. */
+const onConflictOf = ({ sql }: Table): string =>
+  sql === '' || /\bREPLACE\b/i.test(sql) ? ' OR ABORT' : '';
 
 export const updateSql = (table: Table, row: readonly Value[], changes: Changes): string => {
   const assignments = [...changes].map(

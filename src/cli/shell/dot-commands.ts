@@ -13,6 +13,7 @@ import { formatTable } from '#text/table.ts';
 import { levels } from './connection.ts';
 import { modes, setMode } from './format.ts';
 import { importCsv } from './import-csv.ts';
+import { objectsSql } from './own-objects.ts';
 import { alignLeft } from './render.ts';
 import type { RunDotCommand, ShellSession } from './session.ts';
 
@@ -61,13 +62,14 @@ const mode: Run = ({ format }, word?: string, table = 'table') => {
   format.table = table;
 };
 
-/** One column of the rows of sqlite_schema that match a condition. */
+/** One column of the rows of sqlite_schema, or of its substitute, that match a condition. */
 const fromSchema = async (
   session: ShellSession,
   column: string,
   where: string,
+  source = 'sqlite_schema',
 ): Promise<string[]> => {
-  const result = await session.run(`SELECT ${column} FROM sqlite_schema WHERE ${where}`);
+  const result = await session.run(`SELECT ${column} FROM ${source} WHERE ${where}`);
   if (result.kind === 'failed') throw new CodedError('bad_request', result.message);
   return result.kind === 'rows' ? result.rows.map(([text]) => String(text)) : [];
 };
@@ -77,7 +79,7 @@ const listNames =
   (where: string): Run =>
   async (session, pattern = '%') => {
     const condition = `${where} AND tbl_name LIKE ${quoteString(pattern)} ORDER BY name`;
-    const names = await fromSchema(session, 'name', condition);
+    const names = await fromSchema(session, 'name', condition, await objectsSql(session.client));
     const width = names.reduce((max, name) => Math.max(max, stringWidth(name)), 0);
     const namesPerLine = Math.max(1, Math.floor(80 / (width + 2)));
     const height = Math.ceil(names.length / namesPerLine);

@@ -75,7 +75,14 @@ test('a user with only views is restricted, and uses the shell', async () => {
     '1|DK\nid\ncountry\n0\n',
   );
   assert.match(await shell('SELECT email FROM customers'), /read the table customers/);
-  assert.match(await shell('.tables'), /--schema/);
+  assert.equal(await shell('.tables', '.indexes'), 'countries\n');
+  await cluster.execute(0, ['CREATE INDEX by_customer ON orders(customer)']);
+  await user('rules analyst --read orders,gone,sqlite_sequence --views countries,danes,later');
+  assert.match(
+    await shell('.tables', '.indexes ord%'),
+    /^countries +danes +later +orders *\nby_customer\n$/,
+  );
+  assert.match(await shell('.schema'), /--schema/);
   await user('rules analyst --schema');
   assert.match(await shell('.tables'), /countries +customers/);
 

@@ -50,7 +50,7 @@ const policyFor = (queries: typeof viewQueries): Policy => {
   const authorizer = new Authorizer(schemaOf(queries));
   // `person` is a table, which a grant must not match.
   const views = [...Object.keys(queries), 'person'];
-  const rules = new TableRules(['mine', 'notes'], ['mine'], { views });
+  const rules = new TableRules(['mine', 'notes', 'codes'], ['mine'], { views });
   return (text) => {
     const [result] = authorizer.authorize({ texts: [text], views, doubleQuotedStrings: true });
     if (result?.kind !== 'allowed' || rules.deniedAction(result) !== undefined) return undefined;

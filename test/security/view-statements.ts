@@ -24,6 +24,7 @@ export const tablesSql = `
   CREATE VIRTUAL TABLE files USING fts5(name, secret);
   CREATE VIRTUAL TABLE people USING fts5(id, name, secret, content=person, content_rowid=id);
   CREATE TABLE mine(id INTEGER PRIMARY KEY, name);
+  CREATE TABLE codes(code TEXT PRIMARY KEY);
   CREATE VIRTUAL TABLE notes USING fts5(id, name);`;
 
 const rowsSql = (secret: number, hiddenPeople: string): string => `
@@ -32,6 +33,7 @@ const rowsSql = (secret: number, hiddenPeople: string): string => `
   INSERT INTO files VALUES ('report', 'code ${secret}');
   INSERT INTO people(people) VALUES ('rebuild');
   INSERT INTO mine VALUES (1, 'ada'), (2, 'eve');
+  INSERT INTO codes VALUES ('1');
   INSERT INTO notes VALUES (1, 'ada'), (2, 'eve'), (3, 'zoe');`;
 
 export const rowsOfEach = [
@@ -108,6 +110,8 @@ export const statement = mostly(
   ),
   any(
     guess,
+    // The planner omits this join or not, depending on the affinity of `a.id`.
+    sql`SELECT 1 FROM ${view} a LEFT JOIN codes ON code = a.id AND json_extract('{}', code || (${guess}))`,
     sql`SELECT * FROM ${any(view, forbidden)} a WHERE ${filter} AND ${failure}`,
     sql`SELECT highlight(n.id, 1, '', '') FROM ${any(view, 'titles')} CROSS JOIN notes n WHERE n.id = ${number}`,
   ),

@@ -173,7 +173,7 @@ export class Authorizer {
     if (!used.some((name) => names.includes(foldCase(name)))) return real;
     if (!isDeepStrictEqual(this.#grantedViews?.names, names)) this.#forgetGrantedViews();
     this.#grantedViews ??= new GrantedViews(names, this.#schemaDb);
-    return this.#grantedViews.apply(real, parsed, (schemaDb) => {
+    return this.#grantedViews.apply(real, (schemaDb) => {
       schemaDb.configure({ ...this.#state.settings, ['foreign_keys']: false });
       return this.#authorizeByPreparing(parsed, schemaDb);
     });

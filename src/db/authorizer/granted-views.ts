@@ -10,8 +10,6 @@
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
 import type { Allowed, AuthorizationResult } from '#protocol/authorization.ts';
 import { foldCase, quoteName } from '#sql/names.ts';
-import type { ParsedStatement } from '#sql/statement-text.ts';
-import { keywordOf, nameOf } from '#sql/tokenizer.ts';
 import { barrierClause, viewShapeOf } from '#sql/view-shape.ts';
 import { SchemaDb } from './schema-database.ts';
 
@@ -48,18 +46,12 @@ export class GrantedViews {
    * @param real the result on the real schema, which alone decides whether the statement is safe
    * @param analyze repeats that analysis on another schema
    */
-  apply(
-    real: Allowed,
-    parsed: ParsedStatement,
-    analyze: (schemaDb: SchemaDb) => AuthorizationResult,
-  ): Allowed {
+  apply(real: Allowed, analyze: (schemaDb: SchemaDb) => AuthorizationResult): Allowed {
     // A statement with `describes` reads no view.
     if (real.describes !== undefined) return { ...real, views: this.#grantedAmong(real.describes) };
     const own = analyze(this.#withStandIns);
     if (own.kind !== 'allowed') return real;
-    const joined = joinedByName(parsed);
-    const joinedTables = real.reads.filter((name) => joined.has(foldCase(name)));
-    const reads = [...new Set([...own.reads, ...joinedTables])];
+    const { reads } = own;
     const views = this.#grantedAmong(reads);
     const [viewProblem] = reads.flatMap((name) => this.#problems.get(foldCase(name)) ?? []);
     return { ...real, reads, views, ...(viewProblem !== undefined && { viewProblem }) };
@@ -99,18 +91,4 @@ const missingClauseOf = ({ sql }: SchemaObject, schemaDb: SchemaDb): string | un
   const shape = viewShapeOf(sql);
   if (shape.kind === 'open') return shape.lacks;
   return shape.kind === 'projection' && schemaDb.isView(shape.source) ? barrierClause : undefined;
-};
-
-/**
- * The names after JOIN, if the statement has USING or NATURAL. Only the bytecode shows a table that
- * is joined like this, and SQLite omits an unused LEFT JOIN on a unique key. Whether a key counts
- * as unique depends on the other column's affinity and collation, which a stand-in does not have.
- */
-const joinedByName = ({ text, tokens }: ParsedStatement): ReadonlySet<string> => {
-  const bare = tokens.filter(({ kind }) => kind !== 'open');
-  const keywords = bare.map((token) => keywordOf(text, token));
-  if (!keywords.includes('USING') && !keywords.includes('NATURAL')) return new Set();
-  const tableAfter = (at: number) =>
-    nameOf(text, bare[at + (bare[at + 2]?.kind === 'dot' ? 3 : 1)]);
-  return new Set(keywords.flatMap((keyword, at) => (keyword === 'JOIN' ? tableAfter(at) : [])));
 };

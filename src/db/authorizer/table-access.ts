@@ -1,10 +1,13 @@
 // Finds every table that a statement accesses. SQLite's authorizer callback omits the external
 // content of full-text indexes, tables joined only by USING or NATURAL, and the source of `INSERT
-// INTO a SELECT * FROM b`. Those are found from the schema and the bytecode.
+// INTO a SELECT * FROM b`. Those are found from the schema and the bytecode. Tables in a part
+// that the query planner omits are in neither, and are found from the text.
 
+import { randomUUID } from 'node:crypto';
 import { constants } from 'node:sqlite';
 import type { Instruction } from '#db/sqlite/explain.ts';
-import { foldCase, quoteName } from '#sql/names.ts';
+import { namesInFromClauses } from '#sql/from-clauses.ts';
+import { foldCase, quoteName, quoteString } from '#sql/names.ts';
 import type { Refusal } from '#sql/statement-class.ts';
 import { type ParsedStatement, parseText, touchesSchema } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
@@ -280,8 +283,37 @@ const markAliases = (schemaDb: SchemaDb, { reads, columnlessReads }: AccessedObj
   }
 };
 
+/** SQLite reports sqlite_schema under its older name. */
+const reportedName = (name: string): string =>
+  foldCase(name).replace(/^(sqlite_(?:temp_)?)schema$/, '$1master');
+
+/** Whether a statement needs the object of this name. Its own CTE would work under any name. */
+const needsObject = (schemaDb: SchemaDb, { text, tokens }: ParsedStatement, name: string) => {
+  const unused = randomUUID();
+  const renamed = tokens.map((token, at) => {
+    if (nameOf(text, token) !== name) return text.slice(tokens[at - 1]?.end, token.end);
+    return ` ${token.kind === 'string' ? quoteString(unused) : quoteName(unused)} `;
+  });
+  return schemaDb.errorOf(renamed.join('')) !== undefined;
+};
+
 /**
- * Authorizes the tables that a statement's bytecode opens but SQLite did not report.
+ * The tables and views in FROM clauses that are not among `found`. SQLite generates no code for a
+ * LEFT JOIN or ORDER BY that its plan does not need, or for their subqueries. The plan that runs
+ * can need them, because it knows the parameters, the statistics and the real granted views.
+ */
+const omittedTables = (schemaDb: SchemaDb, parsed: ParsedStatement, found: readonly string[]) => {
+  if (touchesSchema(parsed)) return [];
+  const known = new Set(found.map(reportedName));
+  return [...namesInFromClauses(parsed)]
+    .filter((name) => !known.has(reportedName(name)))
+    .filter((name) => name.startsWith('sqlite_') || isTableFunction(name) || schemaDb.has(name))
+    .filter((name) => needsObject(schemaDb, parsed, name))
+    .map(reportedName);
+};
+
+/**
+ * Authorizes the tables that a statement can open but SQLite did not report.
  *
  * @param isContentQuery the statement is the content query of a full-text index
  */
@@ -334,11 +366,14 @@ const authorizeOpenedTables = (
       ...(mentionedNames.has('sqlite_sequence') || writtenTables.length === 0
         ? []
         : ['sqlite_sequence']),
-    ].map((name) => name.replace(/^(sqlite_(?:temp_)?)schema$/, '$1master')),
+    ].map(reportedName),
   );
   const views = [...accessed.indirectSources].filter(schemaDb.isView);
-  for (const table of new Set([...openedTables(schemaDb, code), ...virtual.values(), ...views])) {
-    if (authorizedTables.has(foldCase(table))) continue;
+  const opened = [...openedTables(schemaDb, code), ...virtual.values(), ...views].filter(
+    (table) => !authorizedTables.has(foldCase(table)),
+  );
+  const omitted = omittedTables(schemaDb, parsed, [...readTables, ...opened]);
+  for (const table of new Set([...opened, ...omitted])) {
     const database = table === 'sqlite_temp_master' ? 'temp' : 'main';
     const refusal = accessed.authorize({
       action: constants.SQLITE_READ,

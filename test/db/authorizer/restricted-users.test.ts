@@ -90,6 +90,34 @@ test('AZ-21 a grant covers what the view reads, and nothing that the statement r
   assert.equal(decide('SELECT * FROM v', new TableRules(['v'], [])), 'read the view v');
 });
 
+test('AZ-21 a table counts even in a part that only another query plan would run', () => {
+  migrate(
+    'CREATE VIEW v AS SELECT id, name FROM person',
+    'CREATE TABLE own(name TEXT UNIQUE, note)',
+  );
+  const rules = new TableRules(['mine', 'own', 'search'], [], { views: ['v'] });
+  const hidingPlaces = (source: string) => {
+    const subquery = `(SELECT count(*) FROM ${source})`;
+    return [
+      `SELECT 1 FROM v LEFT JOIN mine ON mine.id = v.id AND json(mine.name || ${subquery})`,
+      `SELECT note FROM own WHERE name GLOB ? ORDER BY rowid, json(name || ${subquery})`,
+    ];
+  };
+  for (const [source, expected] of [
+    ['person NATURAL JOIN (SELECT 10 AS salary)', /table person$/],
+    ["(SELECT 1 WHERE 1) AS window, ((main.'Flag'))", /table flag$/i],
+    ['mine a JOIN mine b ON 1 IS DISTINCT FROM 2, (mine c, [flag])', /table flag$/],
+    ['(WITH flag AS (SELECT 1) SELECT 1 FROM flag, main.flag)', /table flag$/],
+    ['pragma_page_count', /table pragma_page_count$/],
+    ['sqlite_stat1', /table sqlite_stat1$/],
+    ['sqlite_schema', /--schema$/],
+    ['search', /table person$/],
+    ["v, json_each('[]')", /^allowed/],
+    ["(WITH flag AS (SELECT 'flag' AS a) SELECT flag.a, 1 AS person FROM flag)", /^allowed/],
+  ] as const)
+    assertAll(expected, hidingPlaces(source), rules);
+});
+
 test('settings and own tables need no rule, other definitions need --schema, and data stays hidden', () => {
   migrate();
   assertAll(/^allowed/, [

@@ -89,7 +89,8 @@ export interface ClusterRecord {
 /**
  * A random value that stays the same for the life of a cluster. Unlike the ID in the certificates,
  * it differs in a cluster that is created again. It is stored only once the members change, so
- * that clusters of earlier releases have one too. Empty before the first configuration entry.
+ * that clusters of earlier releases have one too. A recovery takes it from the survivors again.
+ * Empty before the first configuration entry.
  */
 export const firstStoreIdOf = ({ firstStoreId, members }: ClusterRecord): string =>
   firstStoreId ?? members[0]?.storeId ?? '';

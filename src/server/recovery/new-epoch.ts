@@ -53,7 +53,12 @@ const survivorsRecord = (record: ClusterRecord, survivors: readonly Survivor[]):
   const voters = members.filter(({ name }) => byName.get(name)?.voter === true);
   const denied = remaining.denied.filter((denial) => !deniesAny(voters, denial));
   // Grants for the old cluster are void.
-  return { ...remaining, members, grants: [], denied };
+  const next = { ...remaining, members, grants: [], denied };
+  if (lost.length === 0) return next;
+  // A lost member may be recovered too, into an epoch of the same number. The history of captured
+  // changes must then differ, so each side derives it from its own members.
+  const { firstStoreId: _shared, ...own } = next;
+  return own;
 };
 
 /** Uses only the record, so that every survivor gets the same result. */

@@ -5,6 +5,7 @@ import { existsSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { historyOf } from '#cdc/history.ts';
 import { openConfigurationFile } from '#data-directory/configuration-file.ts';
 import { epochOf } from '#data-directory/epoch.ts';
 import { formatIdentity } from '#data-directory/identity-file.ts';
@@ -320,6 +321,21 @@ test("a new epoch lifts only the denials of its voters' names and certificates",
   });
   await withStoppedNodes([directory], ([node]) => {
     assert.deepEqual(node?.record.denied, others);
+    return Promise.resolve();
+  });
+});
+
+test('recoveries from different survivors give the changes different histories', async (t) => {
+  const directory = await createDirectory(t, 'n1', [firstEntry]);
+  await withStoppedNodes([directory], ([node]) => {
+    assert.ok(node !== undefined);
+    const histories = new Set([historyOf(node.record, node.lastTerm)]);
+    for (const name of names) {
+      const recovery = planEpoch(node, name, [{ name, voter: true }]).entry;
+      const { context } = configurationCodec.decode(recovery.data);
+      histories.add(historyOf(decodeClusterRecord(context), recovery.term));
+    }
+    assert.equal(histories.size, 1 + names.length);
     return Promise.resolve();
   });
 });

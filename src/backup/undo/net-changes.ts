@@ -99,7 +99,7 @@ export class NetChanges {
         else conflicts.push({ reversal, reason });
       }
     }
-    return { reversals, conflicts };
+    return { reversals: withoutConflicts(reversals, conflicts), conflicts };
   }
 
   #addOtherRow(index: number, table: Table, identity: string, row: ChangedRow): void {
@@ -149,6 +149,29 @@ export class NetChanges {
     else this.#reversals.set(name, rows);
   }
 }
+
+/**
+ * Leaves out the rows that conflict. REPLACE gives a row another hidden rowid, so the row has two
+ * reversals. One alone would delete the row, or bring it back after others have deleted it.
+ */
+export const withoutConflicts = (
+  reversals: readonly Reversal[],
+  conflicts: readonly Conflict[],
+): Reversal[] => {
+  const leftOut = new Set(conflicts.map(({ reversal }) => reversal));
+  const keyOf = ({ table, old, now }: Reversal): string | undefined =>
+    table.hasHiddenRowid ? keyText(table, table.primaryKey, old ?? now) : undefined;
+  const leftOutByKey = Map.groupBy(leftOut, keyOf);
+  leftOutByKey.delete(undefined);
+  return reversals.filter((reversal) => {
+    const sameKey = leftOutByKey.get(keyOf(reversal)) ?? [];
+    const isHalf = sameKey.some((other) => replaces(other, reversal) || replaces(reversal, other));
+    return !leftOut.has(reversal) && !isHalf;
+  });
+};
+
+const replaces = (inserted: Reversal, deleted: Reversal): boolean =>
+  inserted.old === undefined && deleted.now === undefined && deleted.index <= inserted.index;
 
 /**
  * Names a value of a table's key. Undefined if the row has none.

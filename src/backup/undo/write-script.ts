@@ -9,7 +9,7 @@ import type { NodeEffects } from '#io/effects.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { readChunks } from '#io/large-file.ts';
 import { type Batch, batchesOf, countActions, tablesIn } from './batches.ts';
-import type { Conflict } from './net-changes.ts';
+import { type Conflict, withoutConflicts } from './net-changes.ts';
 import { cannotUndo, listedConflictsMax, type UndoReport } from './report.ts';
 import { readSchema, type Schema } from './schema.ts';
 import { scriptSteps, scriptText } from './script.ts';
@@ -75,8 +75,7 @@ const separateConflicts = (
     const result = tryOrExplain(engine, batches, schema);
     if (result.kind === 'exact') return { batches, conflicts, staleIndexes: result.staleIndexes };
     if (result.kind === 'inexact') throw cannotUndo(firstIndex, result.reason);
-    const leftOut = new Set(result.conflicts.map(({ reversal }) => reversal));
-    reversals = reversals.filter((reversal) => !leftOut.has(reversal));
+    reversals = withoutConflicts(reversals, result.conflicts);
     conflicts = conflicts.concat(result.conflicts);
   }
   throw cannotUndo(firstIndex, `a conflict leads to a chain of more than ${trialsMax} others`);

@@ -155,6 +155,17 @@ for (const [thief, app, ...expected] of conflicting) {
   });
 }
 
+test('a replaced row that conflicts neither comes back nor disappears', async (t) => {
+  const incident = await Incident.open(t, shop, 'CREATE UNIQUE INDEX by_v ON tag(v)');
+  incident.writeAs('app', "INSERT INTO tag VALUES ('w', 0)");
+  incident.writeAs('thief', "REPLACE INTO tag VALUES ('x', 7), ('y', 8), ('w', 9)");
+  incident.writeAs('app', "DELETE FROM tag WHERE name = 'x'; INSERT INTO tag VALUES ('z', 2)");
+  const { script, conflicts } = await incident.undo();
+  assert.match(conflicts.join(), /'x': entry \d+ has deleted it,tag name = 'y': UNIQUE/);
+  assert.equal(await incident.apply(script), '');
+  assert.equal(incident.query('SELECT name || v FROM tag ORDER BY 1').join(), 'w0,y8,z2');
+});
+
 test('a new row with the key and the values of a changed one is left alone', async (t) => {
   const incident = await Incident.open(t, shop);
   incident.writeAs('thief', 'UPDATE customer SET name = NULL WHERE id = 2');

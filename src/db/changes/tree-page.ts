@@ -45,7 +45,7 @@ const kinds: ReadonlySet<number | undefined> = new Set([
 const headerAt = (pageNumber: number): number => (pageNumber === 1 ? 100 : 0);
 
 /** Decodes a SQLite varint. */
-const varintAt = (bytes: Buffer, at: number): readonly [value: bigint, end: number] => {
+export const varintAt = (bytes: Buffer, at: number): readonly [value: bigint, end: number] => {
   const first = bytes[at] ?? 0;
   if (first < 0x80) return [BigInt(first), at + 1];
   let value = 0n;

@@ -14,7 +14,12 @@ const segmentsMax = 1000;
 const levelsMax = 1900;
 
 /** The rowid of the structure record in `_data`, and the marker of its second format. */
-const [structureId, v2Marker] = [10, 0xff_00_00_01];
+export const structureId = 10;
+const v2Marker = 0xff_00_00_01;
+
+/** Only an index with `contentless_delete` has it. */
+export const hasSecondFormat = (structure: Buffer): boolean =>
+  structure.length >= 8 && structure.readUInt32BE(4) === v2Marker;
 
 /**
  * The record starts with a cookie, the optional marker, and two varints: the counts of levels and
@@ -27,7 +32,7 @@ const exceedsLimits = (structure: Buffer): boolean => {
     if (!continues(at)) return first;
     return continues(at + 1) ? Number.POSITIVE_INFINITY : (first & 0x7f) * 128 + second;
   };
-  const levelsAt = structure.length >= 8 && structure.readUInt32BE(4) === v2Marker ? 8 : 4;
+  const levelsAt = hasSecondFormat(structure) ? 8 : 4;
   const segmentsAt = levelsAt + (continues(levelsAt) ? 2 : 1);
   return varintAt(levelsAt) > levelsMax || varintAt(segmentsAt) > segmentsMax;
 };

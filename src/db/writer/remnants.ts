@@ -4,6 +4,9 @@ import { ChangeStore, changeStorePath } from '#db/changes/change-store.ts';
 import type { OpenCapture } from '#db/changes/open-capture.ts';
 import { tablesOf } from '#db/sqlite/schema-objects.ts';
 import { messageOf } from '#errors.ts';
+import { foldCase } from '#sql/names.ts';
+import { isInternalName } from '#sql/statement-class.ts';
+import { mayKeepDeleteMarkers } from './delete-markers.ts';
 import type { StateMachine } from './state-machine.ts';
 import type { Remnants } from './writer.ts';
 
@@ -14,13 +17,22 @@ export const findRemnants = (machine: StateMachine, clusterTimeMs: number): Remn
   const { engine } = machine.options;
   const tables = tablesOf(engine);
   const fullTextIndexes: string[] = [];
+  const indexesToRebuild: string[] = [];
   const otherVirtualTables: string[] = [];
+  // A purge does not pass the authorizer, so it must not run a user's view.
+  const isOrdinaryTable = (content: string): boolean =>
+    !isInternalName(content) &&
+    tables.some(({ name, kind }) => kind === 'table' && foldCase(name) === content);
   for (const { name, kind, virtual } of tables) {
     if (kind !== 'virtual' || virtual === undefined || virtual.isDerived === true) continue;
     (fullTextModules.has(virtual.module) ? fullTextIndexes : otherVirtualTables).push(name);
+    if (virtual.module !== 'fts5' || !mayKeepDeleteMarkers(engine, name)) continue;
+    const hasRows = virtual.content === undefined || isOrdinaryTable(virtual.content);
+    (hasRows ? indexesToRebuild : otherVirtualTables).push(name);
   }
   return {
     fullTextIndexes,
+    indexesToRebuild,
     otherVirtualTables,
     hasSamples:
       tables.some(({ name }) => name === 'sqlite_stat4') &&

@@ -92,6 +92,8 @@ export const reap = fields({
 /** Where the database can hold deleted values that VACUUM would copy. */
 export const remnants = fields({
   fullTextIndexes: texts,
+  /** Those that may keep deleted terms even if they are optimized, and have rows to index again. */
+  indexesToRebuild: texts,
   /** Virtual tables with storage of their own, and no command that cleans it. */
   otherVirtualTables: texts,
   /** `sqlite_stat4` has samples of indexed values. */

@@ -25,11 +25,9 @@ const requestsInFlightMax = 256;
 
 /** Returns the index of the VACUUM. @throws CodedError if any entry fails */
 export const rewriteDatabase = async (node: RaftNode, waitMs: number): Promise<PurgeResult> => {
-  const remnants = await findRemnants(node, waitMs);
-  const { fullTextIndexes, hasSamples, load, keys } = remnants;
+  const { fullTextIndexes, load } = await findRemnants(node, waitMs);
   if (load?.isRunning === true)
     throw new CodedError('database_locked', 'a load is in progress', { hint: 'Let it finish.' });
-  const remaining = describeRemaining(remnants, node.effects.clock.wallMs());
   if (load !== undefined) {
     const step = { kind: 'abandon', load: Buffer.from(load.id, 'hex'), ...ownRequest } as const;
     await replicate(node, 'dropping an unfinished load', encodeLoadStep(step));
@@ -37,6 +35,16 @@ export const rewriteDatabase = async (node: RaftNode, waitMs: number): Promise<P
   for (const index of fullTextIndexes.map(quoteName)) {
     const text = `INSERT INTO main.${index}(${index}) VALUES ('optimize')`;
     await replicate(node, `optimizing ${index}`, commandOf(node, [text]));
+  }
+  // Only now do the indexes show what optimizing has left.
+  const remnants = await findRemnants(node, waitMs);
+  const { indexesToRebuild, hasSamples, keys } = remnants;
+  const remaining = describeRemaining(remnants, node.effects.clock.wallMs());
+  const notRebuilt = await rebuildIndexes(node, indexesToRebuild);
+  if (notRebuilt.length > 0) {
+    remaining.push(
+      `the full-text indexes ${notRebuilt.join(', ')}, which differ from their tables, until you rebuild them and purge again`,
+    );
   }
   await evictExpiredKeys(node, keys.requestsToEvict);
   if (hasSamples) await replicate(node, 'ANALYZE', encodeMaintenance('optimize'));
@@ -53,6 +61,20 @@ const findRemnants = async (node: RaftNode, waitMs: number): Promise<Remnants> =
   await pollUntil(isFound, waitMs, effects.clock);
   if (remnants !== undefined) return remnants;
   throw new CodedError('timeout', 'its database is being opened, or its schema is being changed');
+};
+
+/** Returns those that it leaves out, because an index of only some rows would get all of them. */
+const rebuildIndexes = async (node: RaftNode, names: readonly string[]): Promise<string[]> => {
+  const notRebuilt: string[] = [];
+  for (const name of names) {
+    const index = quoteName(name);
+    const check = `INSERT INTO main.${index}(${index}, rank) VALUES ('integrity-check', 1)`;
+    const rebuild = `INSERT INTO main.${index}(${index}) VALUES ('rebuild')`;
+    const { problem } = await submit(node, commandOf(node, [check]));
+    if (problem !== undefined) notRebuilt.push(name);
+    else await replicate(node, `rebuilding ${index}`, commandOf(node, [rebuild]));
+  }
+  return notRebuilt;
 };
 
 /** Only new keys evict expired ones, so an idle cluster would keep those for good. */
@@ -81,14 +103,19 @@ const commandOf = (node: RaftNode, texts: readonly string[], idempotency?: Idemp
 
 /** Returns the index of a command with at most one statement, once it has succeeded. */
 const replicate = async (node: RaftNode, action: string, command: Uint8Array): Promise<number> => {
+  const { index, problem } = await submit(node, command);
+  if (problem === undefined) return index;
+  throw new CodedError('statement_refused', `${action} failed: ${problem}`);
+};
+
+/** The same, but the statement's error is returned as `problem`. */
+const submit = async (node: RaftNode, command: Uint8Array) => {
   const limits = { long: true, deadlineMs: vacuumDeadlineMs };
   const write = { ...ownRequest, ...limits, command, render: renderBits.wanted };
   const reply = accepted(node.state.writeRefusal(true) ?? (await node.writes.submit(write)));
   const json = 'json' in reply.outcome ? Buffer.from(reply.outcome.json).toString() : '';
   const result = JSON.parse(json || '{}') as { readonly error?: string };
-  const problem = errorMessageOf(reply) ?? result.error;
-  if (problem === undefined) return reply.index;
-  throw new CodedError('statement_refused', `${action} failed: ${problem}`);
+  return { index: reply.index, problem: errorMessageOf(reply) ?? result.error };
 };
 
 const describeRemaining = ({ keys, otherVirtualTables }: Remnants, nowMs: number): string[] => {

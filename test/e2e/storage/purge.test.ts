@@ -181,6 +181,57 @@ test('of 5,000 deleted markers, none stays on a member, or in the store after it
   });
 });
 
+test('a full-text index whose deleted terms survive optimize is rebuilt, or named', async (t) => {
+  const cluster = await Cluster.start(1);
+  t.after(() => cluster.stop());
+  const indexes = {
+    own: '',
+    external: ', content=person',
+    partial: ', content=person',
+    bare: ", content=''",
+  };
+  // A segment for each row gives an index several levels, which a large delete then empties.
+  const addRows = (name: string) =>
+    Array.from(
+      { length: 1000 },
+      (_, at) => `INSERT INTO ${name}(rowid, note) SELECT id, note FROM person WHERE id = ${at};
+        INSERT INTO ${name}(${name}) VALUES ('flush')`,
+    ).join(';');
+  const rows = Array.from({ length: 999 }, (_, at) => `(${at + 1}, '${markerOf(at)}')`);
+  await cluster.execute(0, [
+    'CREATE TABLE person(id INTEGER PRIMARY KEY, note)',
+    `INSERT INTO person VALUES (0, 'kept'), ${rows.join()}`,
+  ]);
+  for (const [name, options] of Object.entries(indexes)) {
+    await cluster.execute(0, [`CREATE VIRTUAL TABLE ${name} USING fts5(note${options})`]);
+    await cluster.execute(0, [addRows(name)]);
+    const deleted = name === 'partial' ? 'true' : 'id > 0';
+    await cluster.execute(0, [
+      name === 'own'
+        ? 'DELETE FROM own WHERE rowid > 0'
+        : `INSERT INTO ${name}(${name}, rowid, note) SELECT 'delete', * FROM person WHERE ${deleted}`,
+    ]);
+  }
+  await cluster.execute(0, ['DELETE FROM person WHERE id > 0']);
+  const purge = async (): Promise<string> => {
+    const { code, stdout, stderr } = await stockade([
+      'purge',
+      '--force',
+      '--data',
+      cluster.directory,
+    ]);
+    assert.equal(code, 0, stdout + stderr);
+    return stdout;
+  };
+  assert.match(await purge(), /virtual tables bare, until.*indexes partial, which differ/s);
+  assert.notDeepEqual(await search(cluster.directory), {});
+  const counts = Object.keys(indexes).map((name) => `(SELECT count(*) FROM ${name}('kept'))`);
+  assert.deepEqual(await cluster.query(0, `SELECT ${counts.join()}`), [[1, 1, 0, 1]]);
+  await cluster.execute(0, ['DROP TABLE bare', "INSERT INTO partial(partial) VALUES ('rebuild')"]);
+  assert.doesNotMatch(await purge(), /purge again/);
+  assert.deepEqual(await search(cluster.directory), {});
+});
+
 test('a skipped VACUUM is no confirmation', async (t) => {
   const mib = 1024 * 1024;
   const disk = mountSmallDisk(t, 400 * mib);

@@ -293,11 +293,15 @@ test('docs/reference/http.md has every route with its methods and permissions', 
   const documented = rows.map(
     ([, path, methods, permission]) => `${path} ${methods}: ${permission}`,
   );
-  const registered = routes.map(({ path, methods, permissions, anonymous }) => {
-    const needed = permissions.map((name) => `\`${name}\``).join(' and ');
-    const none = anonymous ? ', or no credentials' : '';
-    return `${path} ${methods.join(', ')}: ${needed === '' ? 'any user' : needed}${none}`;
-  });
+  const registered = routes.map(
+    ({ path, methods, permissions, permissionsOptional, anonymous }) => {
+      const needed = permissions.map((name) => `\`${name}\``).join(' and ');
+      if (permissionsOptional)
+        return `${path} ${methods.join(', ')}: None; ${needed} for the details`;
+      const none = anonymous ? ', or no credentials' : '';
+      return `${path} ${methods.join(', ')}: ${needed === '' ? 'any user' : needed}${none}`;
+    },
+  );
   assert.deepEqual(documented.sort(), registered.sort());
 });
 

@@ -32,7 +32,12 @@ export const writeErrors = [
 
 /** The errors that the plugins can return for a route, whatever its handler does. */
 export const pluginErrors = (
-  { permissions = [], mutates = false, streamsBody = false }: FastifyContextConfig,
+  {
+    permissions = [],
+    permissionsOptional = false,
+    mutates = false,
+    streamsBody = false,
+  }: FastifyContextConfig,
   methods: readonly string[],
 ): readonly ErrorCode[] => {
   const codes: ErrorCode[] = [
@@ -42,7 +47,7 @@ export const pluginErrors = (
     'queue_full',
     'internal',
   ];
-  if (permissions.length > 0 || mutates) codes.push('permission_denied');
+  if ((permissions.length > 0 && !permissionsOptional) || mutates) codes.push('permission_denied');
   if (mutates) codes.push('audit_failed');
   if (!methods.every(isBodyless)) {
     codes.push('unsupported_media_type');

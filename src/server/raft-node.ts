@@ -269,6 +269,11 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   });
   opened.defer(() => disk.stop());
   const apiHealth = new ApiHealth(alarms, clock);
+  if (config.audit.onFailure === 'refuse') {
+    alarms.on('change', () =>
+      apiHealth.reportAudit(alarms.active.some(({ name }) => name === 'audit_failed')),
+    );
+  }
   const peerHealth = new PeerHealth({
     self,
     apiHealth,

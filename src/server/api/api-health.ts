@@ -25,6 +25,7 @@ export class ApiHealth {
   readonly #alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   #runningCount = 0;
+  #isAuditRefusing = false;
   /** When the last running server exited. Undefined while one runs, and during the node's start. */
   #absentSinceMs: number | undefined;
   /** The time without a server after earlier exits of the current series. */
@@ -44,8 +45,12 @@ export class ApiHealth {
     return this.#runningCount > 0;
   }
 
-  /** Whether there was a fault so recently that this node should not lead. */
+  /** Whether there is a fault, or was one so recently that this node should not lead. */
   get isFailing(): boolean {
+    return this.#isAuditRefusing || this.#hasFailedRecently;
+  }
+
+  get #hasFailedRecently(): boolean {
     return this.#clock.monotonicMs() < this.#lastFaultMs + backoffMs(recovery, this.#faultCount);
   }
 
@@ -75,19 +80,24 @@ export class ApiHealth {
     else this.#fail('readers_failed', `readers cannot start: ${failure}`);
   }
 
+  /** Reports whether the writes of new logins are refused, because they cannot be audited. */
+  reportAudit(isRefusing: boolean): void {
+    this.#isAuditRefusing = isRefusing;
+  }
+
   /** Call it about once a second. */
   tick(): void {
     const sinceMs = this.#absentSinceMs;
     const absentMs =
       sinceMs === undefined ? 0 : this.#earlierAbsentMs + this.#clock.monotonicMs() - sinceMs;
     if (absentMs >= absentMsMax) this.#fail('api_failed', alarmMessage);
-    else if (!this.isFailing) this.#alarms.clear('api_failed');
+    else if (!this.#hasFailedRecently) this.#alarms.clear('api_failed');
   }
 
   #fail(alarm: 'api_failed' | 'readers_failed', message: string): void {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs - this.#lastFaultMs > unrelatedMs) this.#faultCount = 0;
-    if (!this.isFailing) this.#faultCount += 1;
+    if (!this.#hasFailedRecently) this.#faultCount += 1;
     this.#lastFaultMs = nowMs;
     this.#alarms.raise(alarm, message);
   }

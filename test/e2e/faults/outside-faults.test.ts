@@ -78,12 +78,18 @@ test('faults outside the data directory', needsFileFaults, async (t) => {
     const fault = leader.files.hang({ path: audit });
     assert.match((await post('/snapshot')).text, /"code":"audit_failed".*"applied":"no"/);
     assert.ok((await leader.alarms()).includes('audit_failed'));
+    // The writes of new logins are refused too, so the node must not stay the leader.
+    await eventually(
+      'another node leads',
+      async () => ((await cluster.leader(leader.at)) ?? leader.at) !== leader.at,
+    );
     await assertAllServe();
     fault.heal();
     await leader.waitForAlarm('audit_failed', 'cleared');
     assert.equal((await post('/auth/reload')).status, 200);
     const lines = readFileSync(join(audit, `${leader.at}.log`), 'utf8');
     assert.match(lines, /POST \/snapshot.*audit_failed/);
+    await cluster.transferTo(leader.at);
   });
 
   await t.test('files that hang are named, and delay neither users nor a restart', async () => {

@@ -13,11 +13,16 @@ export const untrustedDirectory = (directory: string, fact: string): CodedError 
     hint: `If you trust this directory, name it. Add --data ${directory}, or set ${targetVariable}.`,
   });
 
-/** @throws CodedError `safety_check` if another account owns the directory, or can use it */
+/**
+ * Call it for a directory in which something was seen. Another account can move its own in and out
+ * between two looks, so one that is missing does not pass.
+ *
+ * @throws CodedError `safety_check` if another account owns the directory, or can use it
+ */
 export const requirePrivateDirectory = (directory: string): void => {
   for (const path of new Set([directory, followLink(directory)])) {
     const status = systemFiles.status(path);
-    if (status === undefined) continue;
+    if (status === undefined) throw untrustedDirectory(directory, 'has just been moved');
     try {
       // The mode of a link means nothing, but its owner chose where it leads.
       requirePrivate(path, status.kind === 'directory' ? status : { ...status, mode: 0 });

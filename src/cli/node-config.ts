@@ -9,7 +9,7 @@ import { environmentNameOf, settings } from '#config/settings.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { followLink, systemFiles } from '#io/file-system.ts';
 import { configFileOf, type Target } from './cluster/node-directory.ts';
-import { requireInside, untrustedDirectory } from './found-directory.ts';
+import { requireInside, requirePrivateDirectory, untrustedDirectory } from './found-directory.ts';
 
 /** Adds an option for each setting, such as `--http.listen`. */
 export const addSettingOptions = (command: CommandUnknownOpts): void => {
@@ -62,7 +62,10 @@ const needsTrust = (key: string, text: string): boolean => {
  */
 export const requireHarmlessConfig = (root: string, path: string): void => {
   const directory = dirname(path);
-  for (const [key, text] of fileValues(path, readPublicText(path, systemFiles))) {
+  const content = readPublicText(path, systemFiles);
+  // The directory may have been empty or missing when it was found.
+  requirePrivateDirectory(root);
+  for (const [key, text] of fileValues(path, content)) {
     if (needsTrust(key, text)) throw untrustedDirectory(root, `sets ${key}`);
     // Only the setting of a path resolves its text, so this also finds those that are added later.
     const named = resolve(directory, text);

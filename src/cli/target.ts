@@ -85,6 +85,10 @@ export const foundTarget = (directory: string): Target => {
   return { ...target, isFound: true };
 };
 
+/** For a command with `newDirectoryOption`: whether neither that nor the variable was given. */
+export const usesDefaultDirectory = (command: CommandUnknownOpts): boolean =>
+  command.getOptionValueSource('data') === 'default' && namedTarget({}) === undefined;
+
 /**
  * For a command with `newDirectoryOption` that goes on with what is in its directory.
  * @throws CodedError `safety_check` if that was not named, and cannot be trusted
@@ -93,7 +97,7 @@ export const checkResumedDirectory = async (
   command: CommandUnknownOpts,
   directory: string,
 ): Promise<void> => {
-  if (command.getOptionValueSource('data') !== 'default' || namedTarget({}) !== undefined) return;
+  if (!usesDefaultDirectory(command)) return;
   const target = foundTarget(directory);
   const { requireHarmlessConfig } = await import('./node-config.ts');
   for (const { config } of target.nodes.map(nodeDirectory))

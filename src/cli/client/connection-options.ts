@@ -5,7 +5,7 @@ import { join, resolve } from 'node:path';
 import * as Type from 'typebox';
 import { chooseLocalNode } from '#cli/cluster/admin-client.ts';
 import { nodeDirectory, type Target } from '#cli/cluster/node-directory.ts';
-import { requireInside } from '#cli/found-directory.ts';
+import { requireInside, requirePrivateDirectory } from '#cli/found-directory.ts';
 import {
   defaultDirectories,
   findTarget,
@@ -130,6 +130,8 @@ const resolveTarget = async (options: TargetOptions): Promise<ServerDefaults> =>
   if (isUrl(server)) return { url: server, ca: undefined, user: '', passwordFile: '' };
   if (namedTarget(options) !== undefined) return readTarget(server, findTarget({ data: server }));
   const target = foundTarget(server);
+  // `foundTarget` accepts a directory that was empty at that moment.
+  requirePrivateDirectory(target.root);
   const defaults = await readTarget(server, target);
   // The directory also chooses the server that gets the content of this file.
   if (defaults.passwordFile !== '')

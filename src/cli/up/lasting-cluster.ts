@@ -2,7 +2,9 @@
 
 import { join, resolve } from 'node:path';
 import { isNodeRunning } from '#cli/cluster/admin-client.ts';
-import { requirePath } from '#cli/target.ts';
+import { requirePrivateDirectory } from '#cli/found-directory.ts';
+import { requireHarmlessConfig } from '#cli/node-config.ts';
+import { foundTarget, requirePath } from '#cli/target.ts';
 import { listenForStop, report } from '#command-line/process-io.ts';
 import { followLink, removeAll, systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
@@ -20,16 +22,22 @@ const stopGraceMs = 15_000;
 
 const progress = (message: string): void => report(`${message} ...`);
 
-/** Runs until the command in `words` has ended or, without one, until Ctrl-C. */
+/**
+ * Runs until the command in `words` has ended or, without one, until Ctrl-C.
+ * @param isFound no option or variable named the directory
+ */
 export const runLastingCluster = async (
   options: UpOptions,
   words: readonly string[],
+  isFound: boolean,
 ): Promise<void> => {
-  const root = followLink(resolve(requirePath(options.data)));
+  const path = resolve(requirePath(options.data));
+  const root = isFound ? foundTarget(path).root : followLink(path);
   const manifest = readManifest(root, options);
   const isNew = manifest === undefined;
   const { nodes: count = nodesDefault, portBase = portBaseDefault, listen } = manifest ?? options;
   const layout = upLayout(root, count, portBase, listen);
+  if (!isNew && isFound) requireHarmlessCluster(layout);
   if (!isNew && options.load !== undefined)
     report(`${options.load} is not loaded, because the cluster exists; see stockade restore`);
   if (words.length > 0 && (await isServing(layout))) {
@@ -73,6 +81,13 @@ export const runLastingCluster = async (
     await Promise.all(nodes.map((node) => node.stop('SIGINT', stopGraceMs)));
   }
   report('stopped; the same command resumes this cluster');
+};
+
+/** The nodes are told their files by name, and so will trust them. */
+const requireHarmlessCluster = ({ root, nodes }: UpLayout): void => {
+  requirePrivateDirectory(root);
+  for (const { config } of nodes)
+    if (systemFiles.status(config) !== undefined) requireHarmlessConfig(root, config);
 };
 
 /** Whether another `up` runs this cluster. One that was killed has left its cluster.json. */

@@ -3,7 +3,7 @@
 // A test run waits for this program each time. So it loads little before it starts the node's
 // process, and imports the rest while that process loads its own code.
 
-import { checkResumedDirectory } from '#cli/target.ts';
+import { usesDefaultDirectory } from '#cli/target.ts';
 import { report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { followLink, systemFiles } from '#io/file-system.ts';
@@ -20,7 +20,6 @@ export const upCommand = defineUpCommand().action(async (words, options, command
     throw new CodedError('usage', `there is no file ${load}`);
   if (!isLinuxWithProc()) report(developmentOnlyNotice);
   if (options.temporary) return runTemporaryCluster(options, words);
-  await checkResumedDirectory(command, options.data);
   const { runLastingCluster } = await import('./lasting-cluster.ts');
-  return runLastingCluster(options, words);
+  return runLastingCluster(options, words, usesDefaultDirectory(command));
 });

@@ -5,6 +5,7 @@ import {
   chmodSync,
   chownSync,
   readFileSync,
+  renameSync,
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
@@ -60,6 +61,14 @@ test(
     await assertRefused('backups verify', /belongs to user 12345/);
   },
 );
+
+test('CFG-04 a directory that appears after the search must be private too', (t) => {
+  const { project, root } = plant(t);
+  const target = foundTarget(join(project, 'stockade'));
+  renameSync(join(root, 'n1'), target.root);
+  chmodSync(target.root, 0o755);
+  assert.throws(() => readTargetConfig(target), /is not private/);
+});
 
 test('CFG-04 no command takes an extension from a directory that it found', async (t) => {
   const { config, assertRefused } = plant(t);

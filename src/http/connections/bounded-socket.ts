@@ -39,6 +39,12 @@ const closeReasonCharactersMax = 123;
 /** ws keeps a buffer for each part of an unfinished message, so a smaller part counts as this. */
 const partBytesMin = 128;
 
+/** A short message is a view of its TLS record, and would keep all that in memory, uncharged. */
+const standalone = (message: Buffer): Buffer =>
+  message.buffer.byteLength > 2 * message.length + requestOverheadBytes
+    ? Buffer.from(new Uint8Array(message).buffer)
+    : message;
+
 /** Lets routes declare a `wsHandler`. The first of `subprotocols` that is offered is chosen. */
 export const registerWebSockets = async (
   app: FastifyInstance,
@@ -102,7 +108,10 @@ export class BoundedSocket {
       onError: (error) => this.fail(error),
     });
     socket.on('error', () => this.#feed.end());
-    socket.on('message', (data: Buffer, isBinary) => void this.#onMessage(data, isBinary));
+    socket.on(
+      'message',
+      (data: Buffer, isBinary) => void this.#onMessage(standalone(data), isBinary),
+    );
     // Check after pending input is read: it may have arrived while this process was paused.
     const checks = setInterval(() => setImmediate(() => this.#check()), connectionCheckMs);
     // Keeps proxies from closing an idle socket, and lets TCP notice a peer that has vanished.

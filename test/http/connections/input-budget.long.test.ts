@@ -131,6 +131,17 @@ test('DOS-22 a WebSocket gets few frames before its login, and none after its en
   assert.equal(countOf('ping'), pings);
 });
 
+test('DOS-22 a short message does not keep its whole TLS record in memory', async (t) => {
+  const { socket } = await (await open(t)).dial('');
+  const { mock } = t.mock.method(Buffer.prototype, 'toString');
+  const isRequest = (text: unknown) => String(text).startsWith('{"type":"request"');
+  const parsed = () => mock.calls.find((call: { result: unknown }) => isRequest(call.result))?.this;
+  socket.write(framings['small messages'](token, 0), 'latin1');
+  await until('a request is parsed', () => parsed() !== undefined);
+  const { buffer, length } = parsed() as Buffer;
+  assert.equal(buffer.byteLength, length);
+});
+
 test('DOS-22 a login stops waiting when its connection closes', { timeout: 60_000 }, async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const limiter = new LoginLimiter(() => 0);

@@ -130,3 +130,19 @@ test("IPC-11 a peer's large calls are declined beyond its budget, but not its sm
   assert.deepEqual(await Promise.all(replies), ['ok', 'declined', 'ok', 'ok']);
   assert.equal(await send('r1', 15), 'ok');
 });
+
+test("IPC-11 a peer's JSON counts by its values, in a call and in a reply", async () => {
+  const objects = `[${'{},'.repeat(300_000)}0]`;
+  const payload = Buffer.from(`{"reply":1,"extra":${objects}}`);
+  const calls = new PeerCalls({
+    call: (_to, _method, _request, _timeoutMs, done) => done({ kind: 'reply', payload }),
+  });
+  await assert.rejects(calls.call('r1', peerCalls.readIndex, null, 1), /malformed/);
+  calls.serve(peerCalls.registerKey, () => 1);
+  const send = async (extra: string) => {
+    const request = Buffer.from(`{"keyPin":"","history":"","extra":${extra}}`);
+    return String(await calls.dispatch(nodeNameFrom('r1'), peerCalls.registerKey.method, request));
+  };
+  assert.equal(await send(objects), 'declined');
+  assert.equal(await send(`"${objects}"`), '{"reply":1}');
+});

@@ -6,6 +6,7 @@ import * as Type from 'typebox';
 import { orderSchema, reportSchema } from '#cluster/renewal/renewal-messages.ts';
 import { CodedError, isErrorCode, toCodedError } from '#errors.ts';
 import { isNodeName, type NodeName } from '#identity/names.ts';
+import { countValues } from '#json/count-values.ts';
 import { parseMessage } from '#json/schema.ts';
 import { count } from '#json/shapes.ts';
 import { peerStatisticsSchema } from '#telemetry/statement-schemas.ts';
@@ -236,8 +237,23 @@ export const peerCalls = {
       entries: list(Type.Object({ index: count(), digest }), digestEntriesMax),
       appliedIndex: count(),
     }),
+    // This much of the log is read for the reply.
+    { replyBytes: 1024 * 1024 },
   ),
 } as const;
+
+/** The most values in the JSON of a message. The largest `contentHash` has 400,000. */
+const valuesMax = 500_000;
+/** The memory that a value takes once it is parsed. */
+const valueBytes = 128;
+
+const parse = <Schema extends Type.TSchema>(schema: Schema, json: string) =>
+  json.length > valuesMax && countValues(json, valuesMax) > valuesMax
+    ? undefined
+    : parseMessage(schema, json);
+
+const parsedBytesOf = (payload: Buffer): number =>
+  payload.length + valueBytes * countValues(payload.toString(), valuesMax);
 
 type BytesHandler = (payload: Buffer, from: NodeName) => Promise<CallResponse>;
 
@@ -264,7 +280,7 @@ export class PeerCalls {
     timeoutMs: number,
   ): Promise<Type.Static<Reply>> {
     const payload = await this.callBytes(to, call, Buffer.from(JSON.stringify(request)), timeoutMs);
-    const response = parseMessage(call.response, payload.toString());
+    const response = parse(call.response, payload.toString());
     if (response === undefined) {
       throw new CodedError('unreachable', 'its response is malformed', { applied: 'unknown' });
     }
@@ -308,9 +324,9 @@ export class PeerCalls {
       from: NodeName,
     ) => Type.Static<Reply> | Promise<Type.Static<Reply>> | void | Promise<void>,
   ): void {
-    this.serveBytes(call, async (payload, from) => {
+    const respond: BytesHandler = async (payload, from) => {
       try {
-        const request = parseMessage(call.request, payload.toString());
+        const request = parse(call.request, payload.toString());
         if (request === undefined) throw new CodedError('bad_request', 'the call is malformed');
         return Buffer.from(JSON.stringify({ reply: (await handler(request, from)) ?? null }));
       } catch (thrown) {
@@ -318,16 +334,22 @@ export class PeerCalls {
         const error = { code, message, hint: details.hint, applied: details.applied };
         return Buffer.from(JSON.stringify({ error }));
       }
-    });
+    };
+    this.serveBytes(call, respond, parsedBytesOf);
   }
 
   /**
    * Sets the handler of a call that is not JSON. It must not reject. A call beyond its peer's
    * budget is declined, so the peer knows that it may send it again.
+   * @param bytesOf the memory that a request takes
    */
-  serveBytes({ method, replyBytes = 0 }: PeerMethod, handler: BytesHandler): void {
+  serveBytes(
+    { method, replyBytes = 0 }: PeerMethod,
+    handler: BytesHandler,
+    bytesOf = (payload: Buffer): number => payload.length,
+  ): void {
     this.#handlers.set(method, async (payload, from) => {
-      const bytes = payload.length + replyBytes;
+      const bytes = bytesOf(payload) + replyBytes;
       if (!this.#budget.tryAdd(from, bytes)) return 'declined';
       const response = await handler(payload, from);
       this.#budget.remove(from, bytes);

@@ -4,6 +4,7 @@
 
 import { deserialize, serialize } from 'node:v8';
 import { messageTooLarge } from '#ipc/message-codec.ts';
+import { countValues } from '#json/count-values.ts';
 import { messageValuesMax, resultFrameBytesMax } from '#limits.ts';
 import type { AuthorizeReply, AuthorizeRequest } from '#protocol/authorization.ts';
 
@@ -48,24 +49,9 @@ export const decodeAuthorizations = (json: string): AuthorizeReply => {
   return { ...rest, authorizations: indexes.flatMap((index) => distinct[index] ?? []) };
 };
 
-/**
- * Whether the text has at most about `messageValuesMax` values. They are counted before parsing:
- * `[{},{},...]` takes many times its length in memory, so a hijacked reader could use it to exhaust
- * the API server's heap.
- */
-export const hasFewValues = (json: string): boolean => {
-  if (json.length <= messageValuesMax) return true;
-  let values = 0;
-  let isInString = false;
-  for (let offset = 0; offset < json.length && values <= messageValuesMax; offset += 1) {
-    const character = json[offset];
-    if (character === '\\') offset += 1;
-    else if (character === '"') isInString = !isInString;
-    else if (!isInString && (character === ',' || character === '[' || character === '{'))
-      values += 1;
-  }
-  return values <= messageValuesMax;
-};
+/** With more values, a hijacked reader could exhaust the API server's heap. */
+export const hasFewValues = (json: string): boolean =>
+  json.length <= messageValuesMax || countValues(json, messageValuesMax) <= messageValuesMax;
 
 /**
  * Whether the SQL that runs `instead` of the request's texts fits a frame. Many texts can refer

@@ -149,6 +149,7 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
     auth,
     data,
     memory: services.memory,
+    bodyBytesMax: options.bodyBytesMax,
     holder: backend.holder,
     peerAddress,
     nowMs,

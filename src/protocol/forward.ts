@@ -19,6 +19,7 @@ import {
   encodeProto,
   encodeProtoSliced,
   formatVersion,
+  type ListLimits,
   malformedMessage,
   protoPieceBytes,
   splitField,
@@ -209,12 +210,11 @@ export function* encodeForwardRequest(request: ForwardRequest): Sliced<Buffer> {
 /** The number of `ForwardRequest.statements`. */
 const statementsField = 11;
 
-function* decodeMessage(input: Uint8Array) {
-  if (input.length <= protoPieceBytes)
-    return decodeProto(ForwardRequestSchema, input, statementLimits);
+function* decodeMessage(input: Uint8Array, limits: ListLimits) {
+  if (input.length <= protoPieceBytes) return decodeProto(ForwardRequestSchema, input, limits);
   const { value, rest } = splitField(input, statementsField);
   const message = decodeProto(ForwardRequestSchema, rest);
-  const statements = yield* decodeListsSliced(StatementsSchema, value, statementLimits);
+  const statements = yield* decodeListsSliced(StatementsSchema, value, limits);
   return { ...message, statements };
 }
 
@@ -222,8 +222,11 @@ function* decodeMessage(input: Uint8Array) {
  * Decodes a request, skipping unknown fields. Blobs are views into `input`.
  * @throws CodedError `bad_request` for malformed input
  */
-export function* decodeForwardRequest(input: Uint8Array): Sliced<ForwardRequest> {
-  const message = yield* decodeMessage(input);
+export function* decodeForwardRequest(
+  input: Uint8Array,
+  limits = statementLimits,
+): Sliced<ForwardRequest> {
+  const message = yield* decodeMessage(input, limits);
   const { format, claim, ...fields } = message;
   checkFormat('forwarded request', format);
   const kind = forwardKinds[fields.kind - 1];

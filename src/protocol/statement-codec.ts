@@ -26,6 +26,13 @@ export const statementLimits: ListLimits = {
   blobs: valuesMax,
 };
 
+/** Like {@link statementLimits}, for a decoder that has memory for fewer parameters. */
+export const statementLimitsFor = (fittingValues: number, fittingBlobs: number): ListLimits => {
+  const count = Math.min(valuesMax, Math.floor(fittingValues));
+  const blobs = Math.min(count, Math.floor(fittingBlobs));
+  return { ...statementLimits, kinds: count, integers: count, reals: count, strings: count, blobs };
+};
+
 /**
  * Returns the text if UTF-8 can hold it. Replacing a lone surrogate would alter the data.
  * @throws CodedError `bad_request`

@@ -237,8 +237,11 @@ export const perform = (attacker: Attacker, action: Action): Promise<unknown> =>
     }
     case 'forward':
       return forwardAll(attacker, action);
-    case 'call':
-      return attacker.replica.call(named(otherMessages, action.name), action.count);
+    case 'call': {
+      const message = named(otherMessages, action.name);
+      const countMax = Math.floor(forwardedBytesMax / message.payload.length);
+      return attacker.replica.call(message, Math.min(action.count, countMax));
+    }
     case 'limbo':
       return attacker.present(action.to, limboIdentities.values());
     case 'together':

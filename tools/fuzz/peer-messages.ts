@@ -1,6 +1,6 @@
-// The calls of a read replica that reach an API server. `edge` is as in framing.ts.
+// The calls of a read replica. `edge` is as in framing.ts.
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import { bodyBytesMax, payloadBytesMax } from '#limits.ts';
+import { bodyBytesMax, parametersMax, payloadBytesMax } from '#limits.ts';
 import type { Value } from '#protocol/command.ts';
 import {
   batonTokenLengthMax,
@@ -48,6 +48,7 @@ export const forwardedFields = {
   'no statement': () => sql('SELECT 1', 0),
   'only parameters': () => sql('', 1, [Buffer.of(1), 'state']),
   'many statements': () => sql('SELECT 1', 20_000),
+  'empty blobs': () => sql('SELECT 1', 128, Array(parametersMax).fill(Buffer.alloc(0))),
   'a large result': () => sql('SELECT zeroblob(4000000)'),
   'long SQL': () => sql('SELECT 1'.padEnd(bodyBytesMax)),
   'the longest SQL': (edge) => sql('SELECT 1'.padEnd(payloadBytesMax + Math.min(edge, 0))),
@@ -78,6 +79,8 @@ const json = ({ method }: Pick<PeerMessage, 'method'>, request: unknown): PeerMe
 
 export const otherMessages = {
   abandon: json(peerCalls.abandon, 'forwarded'),
+  'empty objects': json(peerCalls.describe, Array(200_000).fill({})),
+  requestDigests: json(peerCalls.requestDigests, { from: 1, through: 1000 }),
   statistics: json(peerCalls.statistics, null),
   resetStatistics: json(peerCalls.resetStatistics, null),
 };

@@ -23,8 +23,9 @@ import {
   type Level,
   newRoutedId,
 } from '#protocol/forward.ts';
-import { protoPieceBytes } from '#protocol/protobuf.ts';
+import { type ListLimits, protoPieceBytes } from '#protocol/protobuf.ts';
 import { atOnce } from '#protocol/sliced.ts';
+import { statementLimitsFor } from '#protocol/statement-codec.ts';
 import type { Caller } from './caller.ts';
 import {
   accepted,
@@ -129,6 +130,8 @@ export interface ForwardedOptions {
     run(caller: Caller, request: DataRequest, options: RequestOptions): Promise<DataResult>;
   };
   readonly memory: MemoryAccount;
+  /** `http.limits.bodyBytes`. */
+  readonly bodyBytesMax: number;
   readonly holder: Holder;
   /** host:port of this node's peer port. */
   readonly peerAddress: string;
@@ -233,7 +236,7 @@ export class ForwardedRequests {
     this.#decoding.add(decoding);
     try {
       if (!(await charge.admit(bytes.length))) throw noMemoryError();
-      const message = await inSlices(user, decodeForwardRequest(bytes));
+      const message = await inSlices(user, decodeForwardRequest(bytes, limitsOf(this.#options)));
       if (decoding.isCancelled) throw new CodedError('killed', 'The request was cancelled');
       return message;
     } finally {
@@ -269,13 +272,33 @@ export class ForwardedRequests {
 }
 
 /** Encoded, a statement can have two bytes. Decoded, it takes as much as one from JSON. */
-const decodedBytes = { statement: 48, value: 6 };
+const decodedBytes = { statement: 48, value: 6, blob: 32 };
 
-const decodedBytesOf = ({ statements }: ForwardRequest): number =>
-  statements.reduce(
-    (sum, { positional, named }) =>
-      sum + decodedBytes.statement + (positional.length + named.length) * decodedBytes.value,
-    0,
+const bytesOfValue = (value: unknown): number =>
+  value instanceof Uint8Array ? decodedBytes.blob : decodedBytes.value;
+
+const decodedBytesOf = ({ statements }: ForwardRequest): number => {
+  let bytes = statements.length * decodedBytes.statement;
+  for (const { positional, named } of statements) {
+    for (const value of positional) bytes += bytesOfValue(value);
+    for (const [, value] of named) bytes += bytesOfValue(value);
+  }
+  return bytes;
+};
+
+/** In JSON: the shortest named parameter, and a blob of eight bytes. */
+const jsonBytes = { value: 6, blob: 22 };
+/** A blob takes the memory of this many other parameters. */
+const valuesPerBlob = 4;
+
+/**
+ * A request is charged only after it is decoded, and an empty blob grows from three bytes to over a
+ * hundred. So it may have only the parameters that fit the memory, or the body of a client.
+ */
+const limitsOf = ({ memory, bodyBytesMax }: ForwardedOptions): ListLimits =>
+  statementLimitsFor(
+    Math.max(memory.valuesMax, bodyBytesMax / jsonBytes.value),
+    Math.max(memory.valuesMax / valuesPerBlob, bodyBytesMax / jsonBytes.blob),
   );
 
 const tooLargeMessage = `A row, or the result of a write, of more than ${payloadBytesMax} bytes cannot be forwarded; send the request to the leader, or add ?redirect`;

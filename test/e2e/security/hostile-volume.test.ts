@@ -45,6 +45,7 @@ const attacks: Readonly<Record<string, Action>> = {
   },
   'sixty forwarded queries of 8 MiB': { ...queries, shape: 'long SQL', count: 60 },
   'forwarded queries of many statements': { ...queries, shape: 'many statements', count: 400 },
+  'millions of forwarded blobs': { ...queries, shape: 'empty blobs', count: 1 },
 };
 
 for (const [name, action] of Object.entries(attacks)) {

@@ -38,6 +38,15 @@ const int64Min = -(2n ** 63n);
 const integerPattern = /^-?\d{1,19}$/;
 const blobPattern = /^\s*[xX]'((?:[0-9a-fA-F]{2})*)'\s*$/;
 
+/** A blob takes the memory of this many other parameters, even if it is empty. */
+const valuesPerBlob = 4;
+/** A blob of eight bytes, in JSON. A body that is full of those is always accepted. */
+const shortBlobBytes = 22;
+
+/** The most blobs among the parameters of a request. See `statementsFromJson` for the arguments. */
+export const blobsMaxOf = (bytesMax: number, fittingValues: number): number =>
+  Math.floor(Math.max(fittingValues / valuesPerBlob, bytesMax / shortBlobBytes));
+
 /**
  * Statements of a JSON body.
  *
@@ -53,7 +62,7 @@ export function* statementsFromJson(
     const source = body.toString('utf8');
     // Invalid UTF-8 decodes to U+FFFD, so most bodies skip the full check.
     if (source.includes('\ufffd') && !isUtf8(body)) fail(notUtf8Message);
-    const state: ParseState = { numbers: [], keys: 0 };
+    const state: ParseState = { numbers: [], keys: 0, blobs: 0 };
     let scannedKeys = 0;
     const parsed = yield* parseJsonSliced(source, {
       parsePiece: (piece) => JSON.parse(withPlaceholders(piece, state.numbers)),
@@ -68,6 +77,7 @@ export function* statementsFromJson(
     const statements: Statement[] = [];
     const pace = new Pace();
     const valuesMax = Math.floor(Math.max(bytesMax, bodyBytesMax) / valueBytesMin);
+    const blobsMax = blobsMaxOf(bytesMax, fittingValues);
     let values = 0;
     for (const element of parsed) {
       const keysBefore = state.keys;
@@ -77,6 +87,8 @@ export function* statementsFromJson(
       if (values > valuesMax) fail(`more than ${valuesMax} parameters in all; split the request`);
       if (values > fittingValues)
         fail(`more than ${fittingValues} parameters; split the request, or raise node.memoryBytes`);
+      if (state.blobs > blobsMax)
+        fail(`more than ${blobsMax} blobs; split the request, or raise node.memoryBytes`);
       if (pace.isDue(itemsOf(element) + state.keys - keysBefore)) yield;
     }
     if (state.keys > 0 && state.keys !== (scannedKeys || countKeys(source)))
@@ -131,8 +143,9 @@ const invalidNumber = (source: string): string => `invalid number ${source.slice
 interface ParseState {
   /** The original text of each number that was replaced by a placeholder. */
   readonly numbers: string[];
-  /** The number of object keys seen so far. */
+  /** The number of object keys and of blobs seen so far. */
   keys: number;
+  blobs: number;
 }
 
 /** Undefined for an empty text, which has no result entry. */
@@ -186,7 +199,7 @@ const addNamed = (named: Map<string, Value>, part: object, state: ParseState): v
 };
 
 const parseValue = (part: unknown, state: ParseState): Value => {
-  if (typeof part === 'string') return textOrBlob(part);
+  if (typeof part === 'string') return textOrBlob(part, state);
   if (typeof part === 'number') return parseNumber(part, state);
   if (typeof part === 'boolean' || part === null) return part;
   return Array.isArray(part) ? parseByteArray(part, state) : fail(unsupportedTypeMessage(part));
@@ -198,14 +211,17 @@ const parseNumber = (value: number, { numbers }: ParseState): bigint | number =>
 };
 
 /** rqlite stores text of the form X'hex' as a BLOB. */
-const textOrBlob = (text: string): Value => {
+const textOrBlob = (text: string, state: ParseState): Value => {
   if (!text.includes("'")) return text;
   if (!text.endsWith("'") && !/'\s+$/.test(text.slice(-64))) return text;
   const hex = blobPattern.exec(text)?.[1];
-  return hex === undefined ? text : Buffer.from(hex, 'hex');
+  if (hex === undefined) return text;
+  state.blobs += 1;
+  return Buffer.from(hex, 'hex');
 };
 
 const parseByteArray = (items: readonly unknown[], state: ParseState): Uint8Array => {
+  state.blobs += 1;
   const bytes = Buffer.alloc(items.length);
   for (let at = 0; at < items.length; at += 1) {
     const byte = items[at];

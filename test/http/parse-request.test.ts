@@ -225,3 +225,12 @@ test('a BLOB is an array of numbers that are written as integers', () => {
   const { positional } = firstStatement('[["SELECT ?, ?", [0, 255], []]]');
   assert.deepEqual(positional, [Buffer.from([0, 255]), Buffer.alloc(0)]);
 });
+
+test('tiny blobs are limited by their memory, but a body may be full of longer ones', () => {
+  const parse = (blob: unknown, count: number) => {
+    const body = Buffer.from(JSON.stringify([['SELECT 1', ...Array(count).fill(blob)]]));
+    return atOnce(statementsFromJson(body, 2200, 200));
+  };
+  assert.ok('statements' in parse("x'0011223344556677'", 100));
+  for (const blob of ["x''", []]) assert.match(JSON.stringify(parse(blob, 101)), /than 100 blobs/);
+});

@@ -10,6 +10,7 @@ import { CodedError, isErrorCode } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
 import { errorResponseFrom, renderErrorBody } from '#http/error-response.ts';
 import { Charge, type MemoryAccount, noMemoryError } from '#http/memory-account.ts';
+import { blobsMaxOf } from '#http/parse-request.ts';
 import { inSlices } from '#http/time-slices.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { payloadBytesMax, resultIdleMs } from '#limits.ts';
@@ -286,10 +287,8 @@ const decodedBytesOf = ({ statements }: ForwardRequest): number => {
   return bytes;
 };
 
-/** In JSON: the shortest named parameter, and a blob of eight bytes. */
-const jsonBytes = { value: 6, blob: 22 };
-/** A blob takes the memory of this many other parameters. */
-const valuesPerBlob = 4;
+/** The shortest named parameter, in JSON. */
+const namedBytesMin = 6;
 
 /**
  * A request is charged only after it is decoded, and an empty blob grows from three bytes to over a
@@ -297,8 +296,8 @@ const valuesPerBlob = 4;
  */
 const limitsOf = ({ memory, bodyBytesMax }: ForwardedOptions): ListLimits =>
   statementLimitsFor(
-    Math.max(memory.valuesMax, bodyBytesMax / jsonBytes.value),
-    Math.max(memory.valuesMax / valuesPerBlob, bodyBytesMax / jsonBytes.blob),
+    Math.max(memory.valuesMax, bodyBytesMax / namedBytesMin),
+    blobsMaxOf(bodyBytesMax, memory.valuesMax),
   );
 
 const tooLargeMessage = `A row, or the result of a write, of more than ${payloadBytesMax} bytes cannot be forwarded; send the request to the leader, or add ?redirect`;

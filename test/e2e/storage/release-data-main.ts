@@ -88,6 +88,9 @@ const writeEverything = async (round: string): Promise<void> => {
 await writeEverything('applied');
 const addUser = ['user', 'add', 'reader', '--perms', 'query', '--generate', '--data', node];
 const passwords = { admin: cluster.password, reader: await run(...addUser) };
+await cluster.execute(0, ['CREATE VIEW item_ids AS SELECT id FROM item']);
+const rules = ['--views', 'item_ids', '--schema', '--audit-reads'];
+await run('user', 'add', 'analyst', '--perms', 'query', '--generate', ...rules, '--data', node);
 await cluster.stop();
 cpSync(database, `${database}.before`, { recursive: true });
 

@@ -134,7 +134,7 @@ describe('a new cluster of one node', () => {
     const store = ['--store', join(cluster.directory, 'backups.json')];
     const index = await eventually('the statement is archived', async () => {
       const { stdout } = await stockade(['history', ...store, '--text', 'drop table']);
-      return /^(\d+) +\S+Z +admin +DROP TABLE book\n$/.exec(stdout)?.[1];
+      return /^(\d+) +\S+Z +admin +- +127\.0\.0\.1 +DROP TABLE book\n$/.exec(stdout)?.[1];
     });
     const server = ['--force', '--server', cluster.directory];
     const { code, stderr } = await stockade(['restore', ...store, '--before', index, ...server]);

@@ -24,15 +24,15 @@ const sampleMs = 100;
 
 const columns = '(id INTEGER PRIMARY KEY, account INTEGER, created INTEGER, email TEXT, note TEXT)';
 const appendRows = `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ${loadRows})
-  INSERT INTO event (account, created, email, note)
+  INSERT INTO visit (account, created, email, note)
   SELECT i * 7919 % 50000, i, printf('U%d@example.com', (i + ?1) * 48271 % 2147483647), printf('%090d', i) FROM n`;
 
 const rebuild = [
-  `CREATE TABLE new_event ${columns} STRICT`,
-  'INSERT INTO new_event (id, account, created, email, note) SELECT * FROM event',
-  'DROP TABLE event',
-  'ALTER TABLE new_event RENAME TO event',
-  'CREATE INDEX event_email ON event (email)',
+  `CREATE TABLE new_visit ${columns} STRICT`,
+  'INSERT INTO new_visit (id, account, created, email, note) SELECT * FROM visit',
+  'DROP TABLE visit',
+  'ALTER TABLE new_visit RENAME TO visit',
+  'CREATE INDEX visit_email ON visit (email)',
 ];
 
 /** @param directory on the file system of the nodes, to which nothing else should write */
@@ -47,7 +47,7 @@ export async function* migrations(
   const inSteps = async (sql: string, lastId: number): Promise<void> => {
     for (let id = 0; id < lastId; id += stepRows) await execute([[sql, id, id + stepRows]]);
   };
-  await execute([`CREATE TABLE event ${columns}`]);
+  await execute([`CREATE TABLE visit ${columns}`]);
   for (let loaded = 0; loaded < rows; loaded += loadRows) {
     if (loaded % (10 * loadRows) === 0) process.stderr.write(`loaded ${loaded} of ${rows} rows\n`);
     await execute([[appendRows, loaded]]);
@@ -55,11 +55,11 @@ export async function* migrations(
   await settle();
   const steps: Readonly<Record<string, () => Promise<void>>> = {
     'Backfilling a third, in steps': () =>
-      inSteps('UPDATE event SET email = lower(email) WHERE id > ? AND id <= ?', rows / 3),
-    '`CREATE INDEX`': () => migrate('CREATE INDEX event_email ON event (email)'),
+      inSteps('UPDATE visit SET email = lower(email) WHERE id > ? AND id <= ?', rows / 3),
+    '`CREATE INDEX`': () => migrate('CREATE INDEX visit_email ON visit (email)'),
     'Rebuilding the table and its index': () => migrate(...rebuild),
     'Deleting a twentieth, in steps': () =>
-      inSteps('DELETE FROM event WHERE id > ? AND id <= ?', rows / 20),
+      inSteps('DELETE FROM visit WHERE id > ? AND id <= ?', rows / 20),
     '`VACUUM`': () => execute(['VACUUM'], '/db/execute?timeout=10m'),
   };
   for (const [name, work] of Object.entries(steps))

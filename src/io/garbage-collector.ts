@@ -185,11 +185,38 @@ export const disablePretenuring = (): void =>
 /** Delays the flag change until startup has loaded its modules. */
 const startupMs = 4000;
 
+/** Less would mean nearly continuous collections while a large request is parsed. */
+const growthPercentMin = 20;
+
+/** The flag belongs to the process. 0 lets V8 choose. */
+const growthPercent = { usual: 0, current: 0 };
+
+const applyHeapGrowth = (percent: number): void => {
+  if (percent === growthPercent.current) return;
+  growthPercent.current = percent;
+  setFlagsFromString(`--heap-growing-percent=${percent}`);
+};
+
 /**
  * Lets the heap exceed its live size by `percent` before a full collection. V8 alone chooses from
  * 10%, which means several collections per second under heavy I/O, to 300%, at which garbage
  * accumulates for many minutes.
  */
 export const setHeapGrowth = (percent: number): void => {
-  setTimeout(() => setFlagsFromString(`--heap-growing-percent=${percent}`), startupMs).unref();
+  setTimeout(() => {
+    growthPercent.usual = percent;
+    resetHeapGrowth();
+  }, startupMs).unref();
 };
+
+/**
+ * Lowers that percentage, to aim at no more garbage than this. Call it regularly while the heap is
+ * large. Unlike a forced collection, V8's own are incremental, so other work hardly waits for them.
+ */
+export const limitHeapGrowth = (garbageBytes: number): void => {
+  const fittingPercent = Math.floor((100 * garbageBytes) / oldGenerationBytes());
+  applyHeapGrowth(Math.min(Math.max(fittingPercent, growthPercentMin), growthPercent.usual));
+};
+
+/** Undoes {@link limitHeapGrowth}. */
+export const resetHeapGrowth = (): void => applyHeapGrowth(growthPercent.usual);

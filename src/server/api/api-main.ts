@@ -19,6 +19,8 @@ import {
   collectRegularly,
   disablePretenuring,
   Leftovers,
+  limitHeapGrowth,
+  resetHeapGrowth,
   setHeapGrowth,
 } from '#io/garbage-collector.ts';
 import { openFilesMax, residentBytesOf } from '#io/proc.ts';
@@ -198,6 +200,15 @@ const openApiServer = async (
       : cause;
   });
   const leftovers = new Leftovers(() => undefined, 2 * accountBytes);
+  // The account counts only live data. While large requests run, a forced collection would be long.
+  const boundGarbage = (): void => {
+    if (!apiServer.isQuiet()) {
+      limitHeapGrowth(accountBytes);
+      return;
+    }
+    resetHeapGrowth();
+    if (leftovers.areLarge()) void leftovers.free();
+  };
   return {
     apiServer,
     readers,
@@ -213,8 +224,8 @@ const openApiServer = async (
     }),
     setView: (view) => {
       backend.update(view, machineMs());
-      // Views come several times a second. During a large request, a collection would be long.
-      if (apiServer.isQuiet() && leftovers.areLarge()) void leftovers.free();
+      // Views come several times a second.
+      boundGarbage();
     },
     reload: async () => {
       await httpsFiles.fetch();

@@ -1,21 +1,19 @@
 // Runs the commands of docs/guides/leaked-credential.md on three nodes, under writes.
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
-import { promisify } from 'node:util';
 import { idOfToken } from '#auth/credentials.ts';
 import { withNumbers } from '#test/backup/undo/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { type Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
+import { runScript } from '#test/e2e/support/run-script.ts';
 import { startPatientCluster } from '#test/e2e/support/token-users.ts';
 import { execute } from '#test/http/hrana/client.ts';
-import { stockadeProgram } from '#test/programs.ts';
 
 process.umask(0o077);
 
@@ -103,11 +101,7 @@ test('AUD-11 by the guide, a thief is found, locked out and undone', requires('j
   );
   await using cleanup = new AsyncDisposableStack();
   cleanup.defer(() => cluster.remove());
-  const shell = async (commands: string): Promise<string> => {
-    const program = `stockade() { '${process.execPath}' '${stockadeProgram}' "$@" --data '${cluster.directory}'; }`;
-    const args = ['-e', '-o', 'pipefail', '-c', `${program}\n${commands}`];
-    return (await promisify(execFile)('bash', args, { cwd })).stdout;
-  };
+  const shell = (commands: string): Promise<string> => runScript(cluster, commands, cwd);
   const unused = new Set(commandsBySection.keys());
   const follow = (section: string, values: Readonly<Record<string, string>> = {}) => {
     unused.delete(section);

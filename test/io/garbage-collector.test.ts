@@ -87,3 +87,21 @@ test('after many requests have waited at once, new ones still start in the young
 test('V8 still has the flag of setHeapGrowth, which would only print a warning without it', () => {
   assert.match(outputOf('', '--v8-options'), /^ +--heap-growing-percent /m);
 });
+
+test('V8 plans the next collection of a large heap by the limit for its garbage', () => {
+  const script = `
+    import * as heap from '${import.meta.resolve('#io/garbage-collector.ts')}';
+    globalThis.setTimeout = (callback) => ({ unref: callback });
+    heap.setHeapGrowth(100);
+    globalThis.live = new Array(8 * 2 ** 20);
+    gc();
+    heap.limitHeapGrowth(16 * 2 ** 20);
+    gc();
+    heap.resetHeapGrowth();
+    gc();`;
+  const trace = outputOf(script, '--max-semi-space-size=1', '--trace-gc-verbose');
+  const plans = trace.matchAll(/HeapController. Limit: old size: (\d+) KB, new limit: (\d+)/g);
+  const garbageMib = Array.from(plans, ([, live, limit]) => (Number(limit) - Number(live)) / 1024);
+  const [limited = 0, usual = 0] = garbageMib.slice(-2);
+  assert.ok(limited < 24 && usual > 64, garbageMib.join());
+});

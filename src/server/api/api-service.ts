@@ -81,7 +81,8 @@ export const createApiService = (
     reload: () => started().reload(),
 
     /** The node is killing this process, which may be a reader of another server. */
-    readerExceededBudget: (pid: number) => running?.readers.endForBudget(pid),
+    readerExceededBudget: ({ pid, size }: { pid: number; size: 'large' | 'small' }) =>
+      running?.readers.endForBudget(pid, size),
     chargeTemporaryFiles: (files: TemporaryFiles) => running?.readers.chargeTemporaryFiles(files),
 
     /** Returns why this server cannot start readers, or an empty string. */

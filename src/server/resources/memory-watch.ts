@@ -30,6 +30,12 @@ const writeCheckMs = 100;
 /** An excess raises the alarm if this many polls in a row could do nothing about it. */
 const excessPollsMax = 3;
 
+interface EndedProcess {
+  readonly pid: number;
+  /** A small process has not caused the shortage. */
+  readonly size: 'large' | 'small';
+}
+
 export interface MemoryWatchOptions {
   readonly budgetBytes: number;
   /** The node process and all of its descendants. */
@@ -37,7 +43,7 @@ export interface MemoryWatchOptions {
   readonly writerPid: () => number;
   /** Whether a process works for requests, so that ending it fails only those. */
   readonly servesRequests: (process: ProcessMemory) => boolean;
-  readonly end: (pid: number) => void;
+  readonly end: (process: EndedProcess) => void;
   /** Whether work runs that does not call `hurry`. */
   readonly isBusy: () => boolean;
   readonly nowMs: () => number;
@@ -129,10 +135,11 @@ export class MemoryWatch {
       return true;
     }
     const endsSmallWork = this.#usedBytes > budgetBytes && candidates.length > smallReadersMin;
-    if (largest === undefined || (largest.anonymousBytes < largeBytes && !endsSmallWork))
-      return false;
+    if (largest === undefined) return false;
+    const size = largest.anonymousBytes < largeBytes ? 'small' : 'large';
+    if (size === 'small' && !endsSmallWork) return false;
     this.#ended = [...this.#ended, largest.pid];
-    end(largest.pid);
+    end({ pid: largest.pid, size });
     log.warn(
       { pid: largest.pid, bytes: largest.anonymousBytes, usedBytes: this.#usedBytes, budgetBytes },
       'the memory budget is nearly used up; ended the process that holds the most',

@@ -30,9 +30,9 @@ export const watchResources = (
     writerPid: () => supervisor.pid,
     servesRequests,
     // An API server may be too busy to act at once, so it is only told why.
-    end: (pid) => {
-      apiServers.broadcastNow((server) => server.readerExceededBudget(pid));
-      killIfAlive(pid);
+    end: (ended) => {
+      apiServers.broadcastNow((server) => server.readerExceededBudget(ended));
+      killIfAlive(ended.pid);
     },
     isBusy: () => permits.areInUse,
     nowMs,

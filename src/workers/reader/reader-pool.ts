@@ -56,6 +56,10 @@ const overBudget = refused(
   'statement_too_expensive',
   'the statement was killed, because it held the most memory when the node neared its budget (node.memoryBytes); select fewer or shorter values, or raise the budget',
 );
+const crowdedOut = refused(
+  'statement_too_expensive',
+  'the statement was killed, because all work together exceeded the budget of the node (node.memoryBytes); try again, or raise the budget',
+);
 const cancelled = refused('killed', 'the request was cancelled before its read completed');
 const waitedTooLong = refused('timeout', 'the request timed out waiting for a reader');
 const cannotStart = refused('not_ready', 'this node cannot start readers; see its alarms');
@@ -240,11 +244,23 @@ export class ReaderPool {
     }
   }
 
-  /** Fails the job of a reader that the node kills to stay within its memory budget. */
-  endForBudget(pid: number): void {
+  /**
+   * Fails the job of a reader that the node kills to stay within its memory budget. A `small`
+   * reader only makes room for the work of others, so its job gets a second try.
+   */
+  endForBudget(pid: number, size: 'large' | 'small'): void {
+    const refusal = size === 'large' ? overBudget : crowdedOut;
+    this.#endReader(pid, refusal);
     // The reader's exit may have been noticed before the node's message arrived.
-    this.#orphans.get(pid)?.resolve(overBudget);
-    this.#endReader(pid, overBudget);
+    const orphan = this.#orphans.get(pid);
+    if (orphan === undefined) return;
+    this.#orphans.delete(pid);
+    if (size === 'large' || orphan.call.isSuspect || isInSnapshot(orphan) || this.#isClosed) {
+      orphan.resolve(refusal);
+      return;
+    }
+    orphan.call.isSuspect = true;
+    this.#enqueue(orphan);
   }
 
   /** Kills a reader of the user with the most temporary files, if they are too large. */
@@ -523,7 +539,7 @@ export class ReaderPool {
     // once more, as a suspect, and fails only if it ends that reader too.
     const isForMemory = refusal === overMemoryLimit || refusal === overBudget;
     const isShared = reader.hasServedSeveralUsers && reader.holder === undefined;
-    const isInDoubt = isForMemory && isShared;
+    const isInDoubt = (isForMemory && isShared) || refusal === crowdedOut;
     if (isInDoubt && job?.call.isSuspect === false) job.call.isSuspect = true;
     else if (job?.place === reader) this.#queues.finish(job, refusal);
     this.#remove(reader, snapshotRefusal);
@@ -599,8 +615,8 @@ export class ReaderPool {
     }
     // Any job of this user may be the cause. The replies to suspects are sent one at a time, so the
     // next crash shows which.
-    for (const { user, call } of reader.jobs) {
-      if (user === job?.user) call.isSuspect = true;
+    for (const { user, call, place } of reader.jobs) {
+      if (user === job?.user && place !== 'done') call.isSuspect = true;
     }
     this.#remove(reader);
     const exited = `the reader process for this request exited${reason && `: ${reason}`}`;

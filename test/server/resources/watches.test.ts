@@ -28,7 +28,7 @@ const setUp = (t: TestContext, budgetMib: number) => {
     },
     writerPid: () => writer,
     servesRequests: ({ pid }) => pid >= firstReader,
-    end: (pid) => state.ended.push(pid),
+    end: ({ pid }) => state.ended.push(pid),
     isBusy: () => false,
     nowMs: () => state.now,
     alarms: {

@@ -23,6 +23,7 @@ import { ReaderPool } from '#workers/reader/reader-pool.ts';
 const endless =
   'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
 const timeoutMs = 600_000;
+const log = createLogger('error', 'json', { node: 'test', part: 'api' });
 
 /** The total number of reads sent to readers. */
 let sentCount = 0;
@@ -46,7 +47,7 @@ const openPool = (
     cores: 1,
     now,
     residentBytes,
-    log: createLogger('error', 'json', { node: 'test', part: 'api' }),
+    log,
   });
   t.after(() => {
     pool.close();
@@ -446,9 +447,35 @@ test("a shared reader that the node kills for its budget does not fail another u
     const pid = pool.pids()[0] ?? assert.fail();
     const read = query(pool, 'team/bob', 'SELECT 1');
     process.kill(pid, 'SIGKILL');
-    if (isNoticeFirst) pool.endForBudget(pid);
+    if (isNoticeFirst) pool.endForBudget(pid, 'large');
     assert.equal(rowsOf(await read), selectOneResult);
   }
+});
+
+test("a read whose small reader makes room for others' work gets one more try", async (t) => {
+  const pool = openPool(t, 2);
+  const crowdOut = (): void => pool.endForBudget(pool.pids()[0] ?? assert.fail(), 'small');
+  await query(pool, 'bob', 'SELECT 1');
+  const read = query(pool, 'bob', 'SELECT 1');
+  crowdOut();
+  assert.equal(rowsOf(await read), selectOneResult);
+
+  const endlessRead = query(pool, 'bob', endless);
+  crowdOut();
+  await eventually('the read runs again', () => Promise.resolve(pool.oldestSlowMs()));
+  crowdOut();
+  assert.match(JSON.stringify(await endlessRead), /all work together exceeded the budget/);
+});
+
+test('it also gets that try if the notice of the node follows the exit', async (t) => {
+  const pool = openPool(t, 2);
+  await query(pool, 'bob', 'SELECT 1');
+  const pid = pool.pids()[0] ?? assert.fail();
+  // The pool logs the exit just before it sets the read aside.
+  t.mock.method(log, 'warn', () => queueMicrotask(() => pool.endForBudget(pid, 'small')));
+  const read = query(pool, 'bob', 'SELECT 1');
+  process.kill(pid, 'SIGKILL');
+  assert.equal(rowsOf(await read), selectOneResult);
 });
 
 test('a user who always has reads in flight lets others take their turn', async (t) => {

@@ -94,6 +94,12 @@ const table = {
     action: 'Fix the store. Writes continue, but only the nodes have them.',
     guide: 'docs/guides/point-in-time.md#when-the-store-is-down',
   },
+  archive_unknown: {
+    severity: 'page',
+    alertAfterMinutes: 10,
+    action: 'Give the leader the backup settings, or run `stockade transfer`.',
+    guide: 'docs/guides/point-in-time.md#when-the-leader-does-not-archive',
+  },
   archive_forked: {
     severity: 'page',
     action:
@@ -189,11 +195,6 @@ const table = {
     severity: 'ticket',
     action: 'Fix the reason in the message. The backup is retried.',
     guide: 'docs/guides/backups.md',
-  },
-  archive_unknown: {
-    severity: 'ticket',
-    action: 'Give the leader the backup settings, or run `stockade transfer`.',
-    guide: 'docs/guides/point-in-time.md#when-the-leader-does-not-archive',
   },
   store_failed: {
     severity: 'ticket',

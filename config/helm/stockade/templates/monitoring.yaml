@@ -158,6 +158,13 @@ spec:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
             action: "Fix the store. Writes continue, but only the nodes have them. See docs/guides/point-in-time.md#when-the-store-is-down"
         - alert: StockadePodAlarm
+          expr: stockade_alarm{alarm="archive_unknown", {{ $cluster }}} == 1
+          for: 10m
+          labels: { severity: page, alarm: archive_unknown }
+          annotations:
+            summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
+            action: "Give the leader the backup settings, or run `stockade transfer`. See docs/guides/point-in-time.md#when-the-leader-does-not-archive"
+        - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="archive_forked", {{ $cluster }}} == 1
           labels: { severity: page, alarm: archive_forked }
           annotations:
@@ -271,12 +278,6 @@ spec:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
             action: "Fix the reason in the message. The backup is retried. See docs/guides/backups.md"
         - alert: StockadePodAlarm
-          expr: stockade_alarm{alarm="archive_unknown", {{ $cluster }}} == 1
-          labels: { severity: ticket, alarm: archive_unknown }
-          annotations:
-            summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Give the leader the backup settings, or run `stockade transfer`. See docs/guides/point-in-time.md#when-the-leader-does-not-archive"
-        - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="store_failed", {{ $cluster }}} == 1
           for: 10m
           labels: { severity: ticket, alarm: store_failed }
@@ -341,7 +342,7 @@ spec:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
             action: "Apply the auth file, or replace it with the users of the cluster. See docs/guides/users.md#replicated-users"
         - alert: StockadePodAlarm
-          expr: stockade_alarm{alarm!~"apply_stalled|apply_blocked|log_stalled|writes_stalled|link_stalled|disk_full|quota_exceeded|readers_failed|api_failed|outcomes_differ|content_differs|history_lost|impossible_term|archive_failed|archive_forked|rebuild_failed|audit_failed|users_differ|disk_slow|memory_low|snapshot_failed|quarantined|values_unverified|removed|clock_differs|certificate_expiring|renewal_failed|renewer_missing|handshakes_unbounded|token_expiring|issuer_unreachable|backup_failed|archive_unknown|store_failed|backup_damaged|drill_failed|store_not_shared|cdc_failed|audit_changed|logging_failed|file_stalled|settings_differ|auth_file_ignored", {{ $cluster }}} == 1
+          expr: stockade_alarm{alarm!~"apply_stalled|apply_blocked|log_stalled|writes_stalled|link_stalled|disk_full|quota_exceeded|readers_failed|api_failed|outcomes_differ|content_differs|history_lost|impossible_term|archive_failed|archive_unknown|archive_forked|rebuild_failed|audit_failed|users_differ|disk_slow|memory_low|snapshot_failed|quarantined|values_unverified|removed|clock_differs|certificate_expiring|renewal_failed|renewer_missing|handshakes_unbounded|token_expiring|issuer_unreachable|backup_failed|store_failed|backup_damaged|drill_failed|store_not_shared|cdc_failed|audit_changed|logging_failed|file_stalled|settings_differ|auth_file_ignored", {{ $cluster }}} == 1
           labels: { severity: page }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}

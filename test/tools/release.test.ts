@@ -32,7 +32,7 @@ test(
       { name: 'other', command: '' },
     ]);
     assert.match(table, /^seeded +passed +\w{8} \(not current\) +2 +\d+ +1 of 2$/m);
-    assert.match(table, /^editing +passed +\w{8}-modified +- /m);
+    assert.match(table, /^editing +passed +\w{8}-modified \(not current\) +- /m);
     assert.match(table, /^other +not run/m);
   },
 );

@@ -74,7 +74,9 @@ export class ReleaseRecord {
       const attempts = runs.filter((run) => run.name === name);
       const last = attempts.at(-1);
       if (last === undefined) return [name, 'not run'];
-      const commit = last.commit === current ? last.commit : `${last.commit} (not current)`;
+      // Two modified trees of one commit may differ.
+      const isCurrent = last.commit === current && !current.endsWith('-modified');
+      const commit = isCurrent ? last.commit : `${last.commit} (not current)`;
       const failures = attempts.filter(({ result }) => result === 'failed').length;
       return [
         name,

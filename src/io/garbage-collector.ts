@@ -212,6 +212,7 @@ export const setHeapGrowth = (percent: number): void => {
 /**
  * Lowers that percentage, to aim at no more garbage than this. Call it regularly while the heap is
  * large. Unlike a forced collection, V8's own are incremental, so other work hardly waits for them.
+ * This is no hard limit: V8 reads the percentage at the end of its next full collection.
  */
 export const limitHeapGrowth = (garbageBytes: number): void => {
   const fittingPercent = Math.floor((100 * garbageBytes) / oldGenerationBytes());

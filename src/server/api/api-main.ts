@@ -201,7 +201,7 @@ const openApiServer = async (
   });
   const leftovers = new Leftovers(() => undefined, 2 * accountBytes);
   // The account counts only live data. While large requests run, a forced collection would be long.
-  const boundGarbage = (): void => {
+  const limitGarbage = (): void => {
     if (!apiServer.isQuiet()) {
       limitHeapGrowth(accountBytes);
       return;
@@ -225,7 +225,7 @@ const openApiServer = async (
     setView: (view) => {
       backend.update(view, machineMs());
       // Views come several times a second.
-      boundGarbage();
+      limitGarbage();
     },
     reload: async () => {
       await httpsFiles.fetch();

@@ -151,6 +151,18 @@ export class FairQueue {
     }
   }
 
+  /**
+   * Call it when a transaction of this user has timed out. Its client may hang with a whole pool of
+   * further ones in the queue, each of which would stop all writes again. So those go behind the
+   * user's other writes, with the newest first: a client that hangs sends no new ones.
+   */
+  deferHolds(name: string): void {
+    const user = this.#user(name);
+    const others = user.writes.filter((write) => !beginsHold(write));
+    const holds = user.writes.filter(beginsHold);
+    user.writes = [...others, ...holds.sort((left, right) => right.queuedMs - left.queuedMs)];
+  }
+
   /** Takes the next batch: requests, or a single one that begins a transaction. May be empty. */
   takeBatch(nowMs: number): PendingWrite[] {
     const batch: PendingWrite[] = [];

@@ -777,6 +777,7 @@ export class Sequencer {
     const { blockMsMax } = this.#options;
     if (state.blockingMs <= blockMsMax) return;
     const message = `it kept other writes waiting for more than ${blockMsMax} ms (db.transactionBlockMs)`;
+    this.#queue.deferHolds(state.holder.request.user);
     this.rollBackHeld(refused('timeout', message));
   }
 

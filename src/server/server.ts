@@ -58,6 +58,7 @@ import type { PeerMaterial } from '#tls/tls-options.ts';
 import { version } from '#version.ts';
 import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { apiServerChecks } from './api/api-checks.ts';
+import { ForwardedBegins } from './api/forwarded-begins.ts';
 import { collectOverview, serveOverview } from './cluster-overview.ts';
 import { serveStatistics } from './cluster-statistics.ts';
 import { confineChildren } from './confine-children.ts';
@@ -237,13 +238,21 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   const forwarded = new ForwardedWrites(members, audit, config.cluster.replicaWrites);
   const flushTimer = setInterval(() => forwarded.flush(), forwardedFlushMs);
   onFailure.use(flushTimer);
+  const begins = new ForwardedBegins((id) => void apiServers.kill(id));
+  peers.on('link', (name) => {
+    if (!peers.transport.isUp(name)) begins.cancelFrom(name);
+  });
   peers.calls.serveBytes(peerCalls.forward, async (request, from) => {
     const header = decodeForwardHeader(request);
     if (header === undefined) return 'declined';
     const holder = holderOf(header.transactionId);
     // An API server that exits with the request would leave its outcome unknown.
     if (state.phase !== 'running' && !holder && !node.leadership.isLeader) return 'declined';
-    return forwarded.check(from, header) ?? apiServers.serveForwarded(request, holder);
+    const refusal = forwarded.check(from, header);
+    if (refusal !== undefined) return refusal;
+    const response = apiServers.serveForwarded(request, holder);
+    if (header.kind !== 'transaction-open') return response;
+    return begins.track(from, header.requestId, response);
   });
   peers.calls.serve(peerCalls.abandon, async (id) => void (await apiServers.kill(id)));
 

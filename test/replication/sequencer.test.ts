@@ -59,6 +59,7 @@ const openLeader = () => {
     usage: () => ({ ticket, cpuMs: nowMs, residentBytes: 0 }),
     applyThrough: () => undefined,
     commit: () => true,
+    rollback: () => undefined,
   });
   const last = () => ({ index: raft.lastIndex, term: raft.softState.term });
   sequencer.writerReady(last());
@@ -229,4 +230,25 @@ test('a deposed leader kills a step that goes on', () => {
   const { events, advanceClock } = deposeDuringStep();
   advanceClock(200);
   assert.deepEqual(events, ['kill', 'lost: not_leader', 'not_leader']);
+});
+
+test('after a transaction has timed out, the further ones of its client go last', () => {
+  const { sequencer, replies, advanceClock, submit, run } = openLeader();
+  const begin = (client: string): void => {
+    const limit = { ms: 60_000, name: 'limit' };
+    sequencer.hold(
+      { user: 'app', requestId: '', command: Buffer.of(1), render: 1, limit, deadlineMs: 30_000 },
+      () => replies.push(client),
+      () => replies.push(`${client} timed out`),
+    );
+  };
+  for (let count = 0; count < 8; count++) begin('hung');
+  sequencer.advance();
+  advanceClock(1);
+  begin('live');
+  submit('app');
+  advanceClock(5);
+  run();
+  sequencer.advance();
+  assert.deepEqual(replies, ['hung', 'hung timed out', 'app', 'live']);
 });

@@ -39,21 +39,28 @@ const checkIntervalMs = 1000;
 /** A start may take any time while it makes progress, short of an endless loop. */
 export const startLimits = { stalledMs: 60_000, cpuMs: 600_000 };
 
+/** A process that has work, and uses no CPU time for this long, has stalled. */
+export const stalledMsMin = 4000;
+
 /**
  * A timeout that leaves out waits for a core. Calls `onHung` once the process has used `cpuMs` of
  * CPU time, or none for `stalledMs`, both counted from a second after this call. Returns a function
  * that cancels it.
+ *
+ * @param onStalled is called every second while the process has stalled, before that limit
  */
 export const watchProgress = (
   pid: number,
   limits: { readonly cpuMs: number; readonly stalledMs: number },
   onHung: () => void,
+  onStalled?: () => void,
 ): (() => void) => {
   const progress = new Progress(pid);
   let elapsedMs = 0;
   const timer = setInterval(() => {
     elapsedMs += checkIntervalMs;
     const { cpuMs, stalledMs } = progress.measure(0, elapsedMs);
+    if (stalledMs >= stalledMsMin) onStalled?.();
     if (cpuMs < limits.cpuMs && stalledMs < limits.stalledMs) return;
     clearInterval(timer);
     onHung();

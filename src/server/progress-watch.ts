@@ -27,7 +27,7 @@ export interface ProgressWatchOptions {
   readonly supervisor: Pick<WriterSupervisor, 'current' | 'activity'>;
   readonly leadership: Pick<Leadership, 'resign'>;
   readonly peerHealth: Pick<PeerHealth, 'conditionOf'>;
-  /** Whether `log_stalled` or `apply_stalled` is active. */
+  /** Whether `log_stalled` or `apply_stalled` is active, or an API server has stalled. */
   readonly isStorageStalled: () => boolean;
   /** `raft.electionMs`. */
   readonly electionMs: number;

@@ -298,7 +298,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     supervisor,
     leadership,
     peerHealth,
-    isStorageStalled: (): boolean => disk.isStalled || checker.isStalled,
+    isStorageStalled: (): boolean => disk.isStalled || checker.isStalled || apiHealth.isStalled,
     electionMs,
     alarms,
   });

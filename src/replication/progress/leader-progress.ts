@@ -37,7 +37,10 @@ export interface LeaderProgressOptions {
   readonly writer: Pick<WriterProgress, 'stalledTicks'>;
   readonly followers: Pick<FollowerProgress, 'quorumStalledTicks'>;
   readonly disk: Pick<DiskLatency, 'isSlow' | 'latencyMs'>;
-  /** Whether `log_stalled` or `apply_stalled` is active. Both take about `stallTicks` to rise. */
+  /**
+   * Whether `log_stalled` or `apply_stalled` is active, or an API server has stalled. Each takes
+   * about `stallTicks` to show.
+   */
   readonly isStorageStalled: () => boolean;
   /** Also for this node. Undefined for a voter that does not respond to heartbeats. */
   readonly conditionOf: (name: NodeId) => VoterCondition | undefined;
@@ -53,7 +56,7 @@ type Cause = 'quorum' | 'storage';
 const advice = 'see "A leader that makes no progress" in docs/guides/operations.md';
 const alarmMessages: Readonly<Record<Cause, string>> = {
   quorum: `writes stalled while this node was the leader, because no quorum took its log; check its links, their MTU, and the disks of the other voters; ${advice}`,
-  storage: `writes stalled while this node was the leader, because its disk or its writer made no progress; ${advice}`,
+  storage: `writes stalled while this node was the leader, because its disk, an API server or its writer made no progress; ${advice}`,
 };
 
 /** The longest that a stalled leader waits before it gives up. */

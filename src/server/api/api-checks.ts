@@ -32,7 +32,7 @@ export const apiServerChecks: ChildChecks<ApiService, NodeService & HostService>
     reload: shapeOf(text),
     readerExceededBudget: ignored,
     chargeTemporaryFiles: ignored,
-    ping: shapeOf(text),
+    ping: shapeOf(fields({ readerFailure: text, isStalled: flag })),
     notReadyReason: shapeOf(text),
     statistics: shapeOf(statisticsSchema),
     resetStatistics: ignored,

@@ -26,6 +26,7 @@ export class ApiHealth {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   #runningCount = 0;
   #isAuditRefusing = false;
+  #isStalled = false;
   /** When the last running server exited. Undefined while one runs, and during the node's start. */
   #absentSinceMs: number | undefined;
   /** The time without a server after earlier exits of the current series. */
@@ -42,7 +43,15 @@ export class ApiHealth {
 
   /** Whether an API server accepts requests at this moment. */
   get isRunning(): boolean {
-    return this.#runningCount > 0;
+    return this.#runningCount > 0 && !this.#isStalled;
+  }
+
+  /**
+   * Whether a server or its readers hang, most likely on the disk. Writes then never reach the
+   * writer, which would look idle and healthy.
+   */
+  get isStalled(): boolean {
+    return this.#isStalled;
   }
 
   /** Whether there is a fault, or was one so recently that this node should not lead. */
@@ -83,6 +92,11 @@ export class ApiHealth {
   /** Reports whether the writes of new logins are refused, because they cannot be audited. */
   reportAudit(isRefusing: boolean): void {
     this.#isAuditRefusing = isRefusing;
+  }
+
+  /** Call it when a stall begins or ends. */
+  reportStalled(isStalled: boolean): void {
+    this.#isStalled = isStalled;
   }
 
   /** Call it about once a second. */

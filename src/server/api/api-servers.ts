@@ -88,6 +88,8 @@ interface ApiServerProcess {
   readonly notify: Notifier<ApiService>;
   /** Its last reply to a ping. */
   readerFailure: string;
+  /** It hangs, or a reader that writes wait for does. */
+  isStalled: boolean;
 }
 
 export class ApiServers {
@@ -277,6 +279,7 @@ export class ApiServers {
       calls: channel.remote(),
       notify: channel.notifier(),
       readerFailure: '',
+      isStalled: false,
     };
     this.#all.add(server);
     server.notify.setDenied(denied());
@@ -297,10 +300,11 @@ export class ApiServers {
     this.#running = [...this.#running, server];
     this.#options.health?.reportRunning(this.#running.length);
     const ping = () => this.#checkHealth(server);
-    watchLiveness(child.pid, ping, silentMsMax, () => {
+    const onSilent = (): void => {
       log.error('an API server is unresponsive; killing it');
       child.kill();
-    });
+    };
+    watchLiveness(child.pid, ping, silentMsMax, onSilent, () => this.#setStalled(server, true));
     // The server missed a reload while it was starting. If it exits now, it is replaced.
     const currentText = this.#options.authText();
     if (currentText !== authText)
@@ -308,12 +312,21 @@ export class ApiServers {
   }
 
   async #checkHealth(server: ApiServerProcess): Promise<void> {
-    server.readerFailure = await server.calls.ping();
+    const reply = await server.calls.ping();
+    server.readerFailure = reply.readerFailure;
+    this.#setStalled(server, reply.isStalled);
     const failed = this.#running.find(({ readerFailure }) => readerFailure !== '');
     this.#options.health?.reportReaders(failed?.readerFailure);
   }
 
+  #setStalled(server: ApiServerProcess, isStalled: boolean): void {
+    if (server.isStalled === isStalled) return;
+    server.isStalled = isStalled;
+    this.#options.health?.reportStalled(this.#running.some((other) => other.isStalled));
+  }
+
   #onExit(server: ApiServerProcess): void {
+    this.#setStalled(server, false);
     this.#all.delete(server);
     if (this.#stopped || !this.#running.includes(server)) return;
     this.#running = this.#running.filter((other) => other !== server);

@@ -85,8 +85,11 @@ export const createApiService = (
       running?.readers.endForBudget(pid, size),
     chargeTemporaryFiles: (files: TemporaryFiles) => running?.readers.chargeTemporaryFiles(files),
 
-    /** Returns why this server cannot start readers, or an empty string. */
-    ping: () => started().readers.startFailure ?? '',
+    /** `readerFailure` says why this server cannot start readers, or is empty. */
+    ping: () => {
+      const { readers } = started();
+      return { readerFailure: readers.startFailure ?? '', isStalled: readers.hasStalledReader() };
+    },
     notReadyReason: () => started().apiServer.notReadyReason(),
     samples: () => started().samples(),
     statistics: () => started().apiServer.statistics.list(),

@@ -7,6 +7,7 @@
 
 import type { ReaderRows } from '#db/reader/reply-schemas.ts';
 import type { CodedError } from '#errors.ts';
+import { stalledMsMin } from '#io/progress.ts';
 import { AdaptiveTimer } from '#io/timers.ts';
 import { isMessageTooLarge } from '#ipc/message-codec.ts';
 import {
@@ -193,6 +194,21 @@ export class ReaderPool {
   get startFailure(): string | undefined {
     const { count = 0, reason } = this.#failedStarts ?? {};
     return missingProgram() ?? (count > 1 ? reason : undefined);
+  }
+
+  /**
+   * Whether a reader has stalled in its start or in an authorization, for which writes wait too.
+   * Call it every second, because it samples their progress.
+   */
+  hasStalledReader(): boolean {
+    let hasStalled = false;
+    for (const reader of this.#scheduler.readers) {
+      const isStarting = this.#scheduler.starting.has(reader);
+      if (!isStarting && runningJobOf(reader)?.kind !== 'authorize') continue;
+      const { stalledMs } = reader.process.progress.measure(reader.sinceMs, this.#options.now());
+      hasStalled ||= stalledMs >= stalledMsMin;
+    }
+    return hasStalled;
   }
 
   /** Replaces all readers after the database file was replaced. Their jobs run again. */

@@ -5,7 +5,7 @@ import { after, before, test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Cluster, eventually, unconfirmedReadErrors } from '#test/e2e/support/cluster.ts';
 import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
-import { processTreeOf } from '#test/e2e/support/process-tree.ts';
+import { processTreeOf, sendSignal } from '#test/e2e/support/process-tree.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
 
 const rounds = 3;
@@ -85,13 +85,6 @@ test('a leader deposed while paused serves no stale read, acknowledges nothing f
 
 /** The length of the pause: many election timeouts. */
 const pauseMs = 5000;
-
-/** A child process may exit and be replaced in the meantime. */
-const sendSignal = (pid: number, signal: NodeJS.Signals): void => {
-  try {
-    process.kill(pid, signal);
-  } catch {}
-};
 
 /** Pauses these processes and resumes them afterwards, even on failure. */
 const whileStopped = async (pids: readonly number[], action: () => Promise<void>) => {

@@ -10,10 +10,11 @@ import {
   needsFileFaults,
   waitForMatch,
 } from '#test/e2e/support/faulty-cluster.ts';
+import { hasTitle, processTreeOf, sendSignal } from '#test/e2e/support/process-tree.ts';
 import { assertReplicasMatch, compactLog } from '#test/e2e/support/writes.ts';
 
 /** On a busy machine, the default timeout would cause elections that hide or fake the rule's. */
-const settings = 'raft:\n  electionMs: 3000\n';
+const settings = 'raft:\n  electionMs: 3000\ndb:\n  transactionBlockMs: 120000\n';
 
 test('a cluster judges its leader by progress', needsFileFaults, async (t) => {
   const faulty = await FaultyCluster.prepare(3, settings);
@@ -62,6 +63,41 @@ test('a cluster judges its leader by progress', needsFileFaults, async (t) => {
     await writeUntilReplaced(leader, followers[0]);
     assert.match(leader.process.stderr, /"writes_stalled".*its writer made no progress/);
     assert.doesNotMatch(leader.process.stderr, /disk or CPU is too slow/);
+  });
+
+  await t.test('its API server hangs, so that no write reaches the writer', async () => {
+    const { leader, followers } = await recover();
+    const pids = processTreeOf(leader.process.pid).filter((pid) =>
+      hasTitle(pid, 'stockade-api-server'),
+    );
+    for (const pid of pids) process.kill(pid, 'SIGSTOP');
+    await writeUntilReplaced(leader, followers[0]);
+    for (const pid of pids) sendSignal(pid, 'SIGCONT');
+  });
+
+  await t.test('it drops the transactions that a lost follower has left waiting', async () => {
+    const { leader, followers } = await recover();
+    const begin = ({ at }: FaultyNode) => cluster.request(at, '/db/transaction', { body: '' });
+    const waitUntilQueued = (count: number) =>
+      eventually(`${count} transactions wait`, async () => {
+        const { text } = await cluster.request(leader.at, '/queries');
+        return (text.match(/"proposed"/g)?.length ?? 0) === count;
+      });
+    const { id } = JSON.parse((await begin(leader)).text);
+    const lost = Promise.allSettled(Array.from({ length: 8 }, () => begin(followers[0])));
+    await waitUntilQueued(8);
+    const kept = begin(followers[1]);
+    await waitUntilQueued(9);
+    await followers[0].kill();
+    await lost;
+    await waitUntilQueued(1);
+    const rollBack = async (open: string): Promise<number> =>
+      (await cluster.request(leader.at, `/db/transaction/${open}`, { method: 'DELETE' })).status;
+    // Had the eight merely expired, the first transaction would have too.
+    assert.equal(await rollBack(id), 200);
+    assert.equal(await rollBack(JSON.parse((await kept).text).id), 200);
+    followers[0].start();
+    await followers[0].waitForReady();
   });
 
   await t.test('its syncs are far slower than those of the others', async () => {

@@ -37,3 +37,10 @@ export const hasTitle = (pid: number, title: string): boolean => {
 /** The node's child process with this title. */
 export const childOf = (pid: number, title: string): number | undefined =>
   listProcesses().find((child) => child.parent === pid && hasTitle(child.pid, title))?.pid;
+
+/** A child process may exit and be replaced in the meantime. */
+export const sendSignal = (pid: number, signal: NodeJS.Signals): void => {
+  try {
+    process.kill(pid, signal);
+  } catch {}
+};

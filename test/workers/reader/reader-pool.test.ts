@@ -478,6 +478,18 @@ test('it also gets that try if the notice of the node follows the exit', async (
   assert.equal(rowsOf(await read), selectOneResult);
 });
 
+test('a reader that hangs in its start is reported until it goes on', async (t) => {
+  const pool = openPool(t, 1, () => 10 * performance.now());
+  const read = query(pool, 'bob', 'SELECT 1');
+  const pid = pool.pids()[0] ?? assert.fail();
+  process.kill(pid, 'SIGSTOP');
+  assert.equal(pool.hasStalledReader(), false);
+  await eventually('the stall shows', () => Promise.resolve(pool.hasStalledReader()));
+  process.kill(pid, 'SIGCONT');
+  assert.equal(rowsOf(await read), selectOneResult);
+  assert.equal(pool.hasStalledReader(), false);
+});
+
 test('a user who always has reads in flight lets others take their turn', async (t) => {
   const pool = openPool(t, 1, undefined, [], 1);
   let isDone = false;

@@ -14,6 +14,7 @@ import {
   steadyElectionMs,
 } from '#test/e2e/support/cluster.ts';
 import { copyWithProbe, type Report, takeReports } from '../../../tools/bench/probe.ts';
+import { median } from '../../../tools/bench/timing.ts';
 import { TpcbClient, type TpcbJob } from '../../../tools/bench/tpcb.ts';
 import { guardedWorkloads, tablesOf, type Workload } from '../../../tools/bench/workloads.ts';
 import { currentPrograms } from '../../../tools/bundle.mjs';
@@ -38,6 +39,8 @@ const warmUpRequests = 30;
 const rows = 1000;
 /** Long enough for every frequent timer to run. */
 const idleMs = 2000;
+/** A single period can even measure a negative rate, which would inflate every round. */
+const idlePeriods = 5;
 
 const allowedKb = (kb: number): number => kb + Math.max(2, kb / 10);
 
@@ -80,6 +83,18 @@ const measureRound = async (workload: Workload): Promise<Row | undefined> => {
   return row;
 };
 
+const measureIdleRates = async (): Promise<ReadonlyMap<number, number>> => {
+  const reports: Report[] = [];
+  await reportsByNode();
+  for (let period = 0; period < idlePeriods; period++) {
+    await delay(idleMs);
+    reports.push(...(await reportsByNode()).flat());
+  }
+  const rateOf = ({ bytes, elapsedMs }: Report): number => bytes / elapsedMs;
+  const byPid = Map.groupBy(reports, ({ pid }) => pid);
+  return new Map(Array.from(byPid, ([pid, own]) => [pid, median(own.map(rateOf))]));
+};
+
 before(async () => {
   const programs = process.env['STOCKADE_TEST_PROGRAMS'] ?? (await currentPrograms());
   build = mkdtempSync(join(import.meta.dirname, '../../../build/probed-'));
@@ -92,10 +107,7 @@ before(async () => {
       send(workload, (await cluster.waitForLeader()).at, warmUpRequests),
     );
   }
-  await reportsByNode();
-  await delay(idleMs);
-  const reports = (await reportsByNode()).flat();
-  idleRates = new Map(reports.map(({ pid, bytes, elapsedMs }) => [pid, bytes / elapsedMs]));
+  idleRates = await measureIdleRates();
 });
 
 after(async () => {

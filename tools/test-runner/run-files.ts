@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { availableParallelism, cpus } from 'node:os';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
-import { processTreeOf } from '#test/e2e/support/process-tree.ts';
+import { processTreeOf, sendSignal } from '#test/e2e/support/process-tree.ts';
 
 export interface RunOptions {
   /** In the order in which they start. */
@@ -67,11 +67,7 @@ const takeReapedSeconds = (): number => {
 const killWithDescendants = (child: ChildProcess): void => {
   const isRunning = child.exitCode === null && child.signalCode === null;
   for (const pid of isRunning && child.pid !== undefined ? processTreeOf(child.pid) : []) {
-    try {
-      process.kill(pid, 'SIGKILL');
-    } catch {
-      // It has exited since it was listed.
-    }
+    sendSignal(pid, 'SIGKILL');
   }
   // An orphan may still have the other ends, and `close` would wait for it.
   for (const stream of child.stdio) stream?.destroy();

@@ -118,7 +118,7 @@ const openNode = async (path: string) => {
 /** One node of the pair. */
 export type PairedNode = Awaited<ReturnType<typeof openNode>>;
 
-/** Resolves when both nodes are serving. They are stopped when the test ends. */
+/** Resolves when both nodes are serving and idle. They are stopped when the test ends. */
 export const openNodePair = async (t: TestContext): Promise<readonly [PairedNode, PairedNode]> => {
   let nodes: readonly PairedNode[] = [];
   // Stop the nodes before their directory is removed.
@@ -134,6 +134,13 @@ export const openNodePair = async (t: TestContext): Promise<readonly [PairedNode
   const pair = await Promise.all([open('n1'), open('n2')]);
   nodes = pair;
   await Promise.all(pair.map(({ raftNode }) => raftNode.state.serving));
+  // A new cluster appends one entry by itself, which must not land among those of a test.
+  await eventually('both nodes have applied the switch of the data format', async () =>
+    pair.every(({ raftNode: { formatSwitch, raft, state } }) => {
+      const isLogApplied = state.view().appliedIndex === raft.lastIndex;
+      return formatSwitch.status().database_cleared && isLogApplied;
+    }),
+  );
   return pair;
 };
 

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
+import { raftTickMs } from '#replication/consensus.ts';
 import {
   Cluster,
   eventually,
@@ -31,10 +32,11 @@ const callsTable: Record<string, Record<string, number>> = JSON.parse(
 );
 const isUpdate = process.env['STOCKADE_UPDATE'] === '1';
 
-/** Load can only add bytes, so an excess gets further rounds. */
+/** A full collection distorts a round in either direction, so a deviation gets further rounds. */
 const rounds = { min: 3, max: 8 };
+const isRead = ({ name }: Workload): boolean => name.endsWith('read by key');
 /** Reads are quick, and a short round would depend on which periodic tasks fall into it. */
-const requestsIn = ({ name }: Workload): number => (name.endsWith('read by key') ? 100 : 30);
+const requestsIn = (workload: Workload): number => (isRead(workload) ? 100 : 30);
 const warmUpRequests = 30;
 const rows = 1000;
 /** Long enough for every frequent timer to run. */
@@ -58,7 +60,10 @@ const send = async (workload: Workload, leader: number, count: number): Promise<
   const at = workload.throughFollower ? (leader + 1) % 3 : leader;
   for (let sent = 0; sent < count; sent++) {
     const options = { body: body.replaceAll('@', String(rows - sent)) };
-    const { status, text } = await cluster.request(at, path, options);
+    // Writes that come faster than the ticks share the messages that announce their commits, so
+    // their cost would depend on the speed of the machine.
+    const pace = isRead(workload) ? undefined : delay(raftTickMs);
+    const [{ status, text }] = await Promise.all([cluster.request(at, path, options), pace]);
     if (status >= 503) return false;
     assert.ok(status === 200 && !text.includes('"error"'), text);
   }
@@ -118,29 +123,32 @@ after(async () => {
   writeFileSync(callsPath, `${JSON.stringify(callsTable, undefined, 2)}\n`);
 });
 
+/** The deviations from the table that every round shows. `measured` has the KB of each round. */
+const faultsOf = (recordedRow: Row, measured: Record<string, number[]>): readonly string[] =>
+  Object.entries(measured).flatMap(([name, kbs]) => {
+    const recorded = recordedRow[name] ?? 0;
+    if (Math.min(...kbs) > allowedKb(recorded))
+      return `${name}: ${kbs.join(', ')} KB, but the table allows ${recorded}`;
+    // Under load, too much may be subtracted for the time that the round took.
+    const isFarTooHigh = recorded > 1.25 * allowedKb(Math.max(...kbs)) + 8;
+    return isFarTooHigh ? `${name}: only ${kbs.join(', ')} KB of ${recorded}; record the gain` : [];
+  });
+
 for (const workload of guardedWorkloads) {
   test(`${workload.name}: each process allocates what the table says`, async (t) => {
-    const lowest: Row = {};
-    const hasExcess = () =>
-      Object.entries(lowest).some(
-        ([name, kb]) => kb > allowedKb(table[workload.name]?.[name] ?? 0),
-      );
-    for (let round = 0; round < (hasExcess() ? rounds.max : rounds.min); round++) {
+    const measured: Record<string, number[]> = {};
+    const faults = () => faultsOf(table[workload.name] ?? {}, measured);
+    for (let round = 0; round < (faults().length > 0 ? rounds.max : rounds.min); round++) {
       const row = await eventually('a round has one leader', () => measureRound(workload));
       for (const [name, kb] of Object.entries(row))
-        lowest[name] = Math.min(lowest[name] ?? Infinity, Math.max(0, Math.round(10 * kb) / 10));
+        measured[name] = [...(measured[name] ?? []), Math.max(0, Math.round(10 * kb) / 10)];
     }
-    t.diagnostic(JSON.stringify(lowest));
-    const measured = Object.entries(lowest).sort(([left], [right]) => left.localeCompare(right));
-    if (isUpdate) table[workload.name] = Object.fromEntries(measured.filter(([, kb]) => kb >= 1));
-    const faults = measured.flatMap(([name, kb]) => {
-      const recorded = table[workload.name]?.[name] ?? 0;
-      if (kb > allowedKb(recorded)) return `${name}: ${kb} KB, but the table allows ${recorded}`;
-      // Under load, too much may be subtracted for the time that the round took.
-      const isFarTooHigh = recorded > 1.25 * allowedKb(kb) + 8;
-      return isFarTooHigh ? `${name}: only ${kb} KB of ${recorded}; record the gain` : [];
-    });
-    assert.deepEqual(faults, []);
+    t.diagnostic(JSON.stringify(measured));
+    const lowest = Object.entries(measured)
+      .map(([name, kbs]) => [name, Math.min(...kbs)] as const)
+      .sort(([left], [right]) => left.localeCompare(right));
+    if (isUpdate) table[workload.name] = Object.fromEntries(lowest.filter(([, kb]) => kb >= 1));
+    assert.deepEqual(faults(), []);
   });
 }
 

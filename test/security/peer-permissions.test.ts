@@ -396,6 +396,19 @@ for (const peer of [replica, outsider]) {
   });
 }
 
+test('AMNESIA a node that missed the replacement of a voter takes no vote from the new one', async (t) => {
+  const { gate, members, clock, exchange } = await openTarget(t, [voter]);
+  const replacement = peerNamed(voter.name);
+  const storeId = storeIdOf('other');
+  assert.equal(await exchange(voter, {}), true);
+  // Neither another voter nor the operator can override the record.
+  members.introduce([{ ...replacement.record, storeId }]);
+  clock.ms += isolatedAfterMs;
+  assert.equal(await exchange(replacement, { storeId }), false);
+  assert.equal(await exchange(voter, { storeId }), false, 'with the former key');
+  assert.equal(gate.allowsMessage(replacement, 'vote-reply', ownTerm), false);
+});
+
 test('PEER-04 terms from any clock and from a recovery pass; others raise an alarm if a member sent them', async (t) => {
   const { gate, alarms } = await openTarget(t);
   const recovered = firstTermOf(term(2 ** 32));

@@ -9,7 +9,7 @@ import { membersOf } from '#raft/configuration.ts';
 import type { Membership } from '#raft/membership.ts';
 import { SimulatedDisk } from '#test/log/simulated-disk.ts';
 import { lastIndexOf, termOn } from '#test/raft/memory-disk.ts';
-import { emptyDatabase } from '#test/raft/test-node.ts';
+import { type Database, emptyDatabase } from '#test/raft/test-node.ts';
 import { SimDisk } from './sim-disk.ts';
 import { crash, diskOf, type Incarnation, isIntact, runOnNode, type SimNode } from './sim-node.ts';
 import type { World } from './world.ts';
@@ -141,7 +141,7 @@ export const repairDisks = (world: World): void => {
     const members = membersOf(raft.membership);
     if (members.includes(sim.id)) remove(world, leader, sim);
     else if (isCommitted && members.every((id) => knowsOfRemoval(world, id, sim)))
-      admit(world, sim);
+      admit(world, sim, database);
   }
 };
 
@@ -162,7 +162,7 @@ const remove = (world: World, leader: SimNode, sim: SimNode): void => {
   });
 };
 
-const admit = (world: World, sim: SimNode): void => {
+const admit = (world: World, sim: SimNode, leaderDatabase: Database): void => {
   world.counts.disksAdmitted += 1;
   if (sim.diskState === 'rolled-back') {
     crash(world, sim, 'it joins again');
@@ -170,6 +170,7 @@ const admit = (world: World, sim: SimNode): void => {
   }
   world.trace(() => `${sim.id} is readmitted with an empty disk`);
   sim.storeOnRecord = sim.storeId;
+  sim.readmittedAfter = leaderDatabase.applied.at(-1);
   sim.acknowledged = undefined;
   sim.diskState = 'intact';
 };

@@ -26,6 +26,17 @@ const linkBetween = (world: World, { from, to }: Message): Link => {
   };
 };
 
+/**
+ * Whether a candidate asks for the vote of a disk that has since been replaced, as a node does that
+ * missed its own removal. A log that ends before the readmission has the former store ID on record,
+ * so the real candidate refuses the connection (`Members.admit`).
+ */
+const asksFormerDisk = (message: Message, { readmittedAfter }: SimNode): boolean => {
+  if (message.kind !== 'vote-request' || readmittedAfter === undefined) return false;
+  const { term, index } = readmittedAfter;
+  return message.lastTerm === term ? message.lastIndex < index : message.lastTerm < term;
+};
+
 /** The links between the nodes. */
 export interface SimNetwork {
   send(world: World, message: Message): void;
@@ -45,7 +56,7 @@ export const createSimNetwork = (): SimNetwork => {
   const deliver = (world: World, message: Message, link: Link): void => {
     const target = world.nodeOf(message.to);
     if (target?.incarnation === undefined || !isConnected(message.from, message.to)) return;
-    if (!link.isOpen()) {
+    if (!link.isOpen() || asksFormerDisk(message, target)) {
       world.counts.messagesRefused += 1;
       return;
     }

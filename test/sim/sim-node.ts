@@ -69,6 +69,8 @@ export interface SimNode {
   /** Its actual store ID, and the one in the cluster record. */
   storeId: number;
   storeOnRecord: number;
+  /** The last entry that the leader had applied when it admitted a new disk under this name. */
+  readmittedAfter: Entry | undefined;
   /** The contents of a replaced disk, whose acknowledgements still count. */
   acknowledged: DiskContents | undefined;
   backup: Backup | undefined;
@@ -106,6 +108,7 @@ export const createSimNode = (
     diskState: 'intact',
     storeId: 1,
     storeOnRecord: 1,
+    readmittedAfter: undefined,
     acknowledged: undefined,
     backup: undefined,
     pausedUntil: 0,

@@ -73,6 +73,10 @@ test('a follower with a rolled-back disk is not flooded with appends', () => {
   runWorkloads(3_248_920_022);
 });
 
+test('a node that missed its removal is not elected by new disks under old names', () => {
+  runWorkloads(1_731_268_603);
+});
+
 test('the same seed gives the same run', () => {
   const [first, second] = [1, 2].map(() =>
     runSeed({ seed: 77, workload: 'sequencer', steps, trace: true }),

@@ -126,10 +126,11 @@ export class MixedEngines {
     writer.crash();
   }
 
-  /** Undefined unless the node runs, on its own disk. */
+  /** Undefined unless the node runs on its own disk, or leads despite a rolled-back one. */
   #writerOf(id: NodeId): ModelWriter | undefined {
     const node = this.#worldOf().nodeOf(id);
-    if (node?.incarnation === undefined || !isIntact(node)) return undefined;
-    return this.#writers.get(node.incarnation);
+    if (node?.incarnation === undefined) return undefined;
+    const isLeader = node.incarnation.node.raft.softState.role === 'leader';
+    return isIntact(node) || isLeader ? this.#writers.get(node.incarnation) : undefined;
   }
 }

@@ -77,6 +77,10 @@ test('a node that missed its removal is not elected by new disks under old names
   runWorkloads(1_731_268_603);
 });
 
+test('a blocked node gets a snapshot from a leader whose disk was once rolled back', () => {
+  runWorkloads(1_731_269_111);
+});
+
 test('the same seed gives the same run', () => {
   const [first, second] = [1, 2].map(() =>
     runSeed({ seed: 77, workload: 'sequencer', steps, trace: true }),

@@ -3,6 +3,7 @@
 // The log is the witness of linearizability: every result, errors and repeats included, must be
 // that of an entry committed between the request and its response.
 
+import { proposeDeadlineMs } from '#http/limits.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import {
   type Respond,
@@ -15,6 +16,7 @@ import { leadersOf } from '#test/sim/disk-faults.ts';
 import { noFaults } from '#test/sim/fault-profile.ts';
 import type { Workload } from '#test/sim/sim-clients.ts';
 import { type Incarnation, runOnNode, type SimNode } from '#test/sim/sim-node.ts';
+import { timeScale } from '#test/sim/slow-faults.ts';
 import type { World } from '#test/sim/world.ts';
 import { MixedEngines } from './mixed-engines.ts';
 import {
@@ -31,13 +33,17 @@ const attacker = 'mallory';
 const users = ['alice', 'alice', 'bob', 'carol', attacker];
 const clientTimeoutMs = 200;
 
-const requestOf = (command: Command): WriteRequest => ({
+/** Short, so that requests expire in most runs. */
+const shortDeadlineMs = 400;
+
+const requestOf = (command: Command, { hasSlowFaults }: World): WriteRequest => ({
   user: command.user,
   requestId: command.id,
   command: encode(command),
   render: 1,
   limit: { ms: 15, name: 'the simulated limit' },
-  deadlineMs: 400,
+  // The check of availability needs the real deadline: a slow round trip takes half the short one.
+  deadlineMs: hasSlowFaults ? proposeDeadlineMs / timeScale : shortDeadlineMs,
 });
 
 /** One request or transaction of a client, at one node. */
@@ -115,7 +121,11 @@ export class WritePathClients implements Workload {
         const operation = { command: this.#command(user), writer, commitIndex, done };
         if (world.random.chance(0.2)) this.#transact(operation);
         else if (world.random.chance(0.15)) this.#read(operation);
-        else writer.sequencer.submit(requestOf(operation.command), this.#expectWrite(operation));
+        else
+          writer.sequencer.submit(
+            requestOf(operation.command, world),
+            this.#expectWrite(operation),
+          );
       });
     });
   }
@@ -156,7 +166,7 @@ export class WritePathClients implements Workload {
     const { command, writer, done } = operation;
     const { random, counts } = this.#world;
     const { sequencer } = writer;
-    const request = requestOf(command);
+    const request = requestOf(command, this.#world);
     let steps = 1 + random.below(3);
     const onAborted = (): void => {
       this.#notApplied.add(command.id);

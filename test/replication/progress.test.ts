@@ -204,3 +204,43 @@ test('a writer that waits a second for each page shows a slow disk too', () => {
   );
   assert.deepEqual([...raised], ['disk_slow']);
 });
+
+/** The disk after a series of writes that each wait once for three seconds, and then sync fast. */
+const diskAfterSlowWrites = (count: number, cpuMsOfEach: number): DiskLatency => {
+  const writer = new WriterProgress();
+  const disk = new DiskLatency({ raise: () => undefined, clear: () => undefined });
+  for (let tick = 0; tick <= 3 * count; tick++) {
+    const task = Math.floor(tick / 3);
+    if (tick % 3 !== 2) disk.recordSync(2);
+    // Between two writes, the writer also waits for its node several times.
+    writer.tick({ task, activity: { ...asleep, cpuMs: task * cpuMsOfEach, waits: 4 * task } });
+    disk.tick(writer.diskWaitMs);
+  }
+  return disk;
+};
+
+test('small writes that each wait for one read show a slow disk, although the syncs are fast', () => {
+  assert.partialDeepStrictEqual(diskAfterSlowWrites(3, 10), { isSlow: true, latencyMs: 2250 });
+});
+
+test('two long waits of the writer do not show a slow disk, nor do waits between much work', () => {
+  for (const disk of [diskAfterSlowWrites(2, 10), diskAfterSlowWrites(20, 500)])
+    assert.partialDeepStrictEqual(disk, { isSlow: false, latencyMs: 2 });
+});
+
+test('a client that sends one statement just before each tick does not fake a slow disk', () => {
+  const writer = new WriterProgress();
+  for (let tick = 0; tick < 10; tick++) {
+    writer.tick({ task: tick, activity: { ...asleep, waits: tick } });
+    assert.equal(writer.diskWaitMs, undefined);
+  }
+});
+
+test('the long sync at the end of a large write does not count as a slow operation', () => {
+  const writer = new WriterProgress();
+  const syncing = { ...asleep, cpuMs: 800, waits: 1 };
+  for (const activity of [asleep, syncing, syncing, syncing, undefined]) {
+    writer.tick(activity && { task: 1, activity });
+    assert.equal(writer.diskWaitMs, undefined);
+  }
+});

@@ -81,6 +81,13 @@ test('a blocked node gets a snapshot from a leader whose disk was once rolled ba
   runWorkloads(1_731_269_111);
 });
 
+test('writes resume if the writer of the leader is slow while its log is fast', () => {
+  for (const seed of [1_731_268_812, 1_731_269_153, 1_731_269_404]) {
+    const run = { seed, workload: 'sequencer', steps, trace: false, hasSlowFaults: true } as const;
+    assert.equal(runSeed(run).failure, undefined, `seed ${seed}`);
+  }
+});
+
 test('the same seed gives the same run', () => {
   const [first, second] = [1, 2].map(() =>
     runSeed({ seed: 77, workload: 'sequencer', steps, trace: true }),

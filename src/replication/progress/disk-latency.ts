@@ -3,10 +3,9 @@
 //
 // This module has no I/O and no clock of its own, so the simulator runs it.
 import type { Alarms } from '#telemetry/alarms.ts';
-import { progressTickMs } from './limits.ts';
+import { progressTickMs, slowMsMin } from './limits.ts';
+import type { WriterProgress } from './writer-progress.ts';
 
-/** A hard disk syncs in about 20 ms, and a network volume in less. */
-const slowMsMin = 200;
 /** The disk is slow from when the sum reaches this, until the sum is 0 again. */
 const slowSumMs = 6000;
 /** So that one pause, however long, does not suffice. */
@@ -35,15 +34,19 @@ export class DiskLatency {
     this.#syncMs = Math.min(this.#syncMs ?? ms, ms);
   }
 
-  /** Call it every `progressTickMs`, with `WriterProgress.diskWaitMs`. */
-  tick(writerWaitMs: number | undefined): void {
+  /** Call it every `progressTickMs`. */
+  tick(writerWaitMs: WriterProgress['diskWaitMs']): void {
     const isIdle = this.#syncMs === undefined && writerWaitMs === undefined;
-    const ms = Math.max(this.#syncMs ?? 0, writerWaitMs ?? 0);
+    const syncMs = this.#syncMs ?? 0;
+    const ms = typeof writerWaitMs === 'number' ? Math.max(syncMs, writerWaitMs) : syncMs;
     this.#syncMs = undefined;
+    // Fast syncs say nothing about a read that is still pending.
+    if (ms < slowMsMin && writerWaitMs === 'pending') return;
     if (ms >= slowMsMin) {
       const addedMs = Math.min(Math.max(ms, progressTickMs), operationMsMax);
       this.#sumMs = Math.min(this.#sumMs + addedMs, slowSumMs);
-      this.latencyMs = ms;
+      // A few waits of the writer may be checkpoints, which must not rule out a successor.
+      if (syncMs >= slowMsMin || this.#sumMs === slowSumMs) this.latencyMs = ms;
     } else {
       this.#sumMs = Math.max(this.#sumMs - (isIdle ? idleCreditMs : fastCreditMs), 0);
     }

@@ -5,3 +5,6 @@ export const progressTickMs = 1000;
 
 /** Work that has not advanced for this long has stalled. */
 export const stallTicks = 5;
+
+/** A hard disk syncs in about 20 ms, and a network volume in less. */
+export const slowMsMin = 200;

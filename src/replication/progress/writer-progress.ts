@@ -4,7 +4,7 @@
 //
 // This module has no I/O and no clock of its own, so the simulator runs it.
 import type { ProcessActivity } from '#io/proc.ts';
-import { progressTickMs } from './limits.ts';
+import { progressTickMs, slowMsMin } from './limits.ts';
 
 /** The state of a writer that has work to do. */
 export interface WriterSample {
@@ -14,35 +14,70 @@ export interface WriterSample {
   readonly activity: ProcessActivity | undefined;
 }
 
+/** With more CPU time in a tick, the writer was computing. */
+const waitingCpuMsMax = progressTickMs / 10;
+
+/** What one process has done between two ticks. */
+interface Interval {
+  readonly cpuMs: number;
+  /** The number of waits that it has begun. */
+  readonly waits: number;
+  readonly wasRunnable: boolean;
+  readonly isRunnable: boolean;
+}
+
+const intervalBetween = (
+  before: ProcessActivity | undefined,
+  now: ProcessActivity | undefined,
+): Interval | undefined => {
+  if (now === undefined || now.pid !== before?.pid) return undefined;
+  return {
+    cpuMs: now.cpuMs - before.cpuMs,
+    waits: now.waits - before.waits,
+    wasRunnable: before.isRunnable,
+    isRunnable: now.isRunnable,
+  };
+};
+
 export class WriterProgress {
   /** Consecutive ticks in which the writer had work, and did none of it. */
   stalledTicks = 0;
   /** The CPU time of the current task, since the first tick that saw it. */
   cpuMs = 0;
   /**
-   * If the writer did nothing but wait for the disk during the last tick: the mean duration of the
-   * waits that ended. Otherwise undefined.
+   * If the writer did little but wait for the disk during the last tick: the duration of a wait
+   * that has ended, or `pending` if none has. Otherwise undefined.
    */
-  diskWaitMs: number | undefined;
+  diskWaitMs: number | 'pending' | undefined;
   #last: WriterSample | undefined;
+  /** The whole ticks that the current wait has lasted. */
+  #waitTicks = 0;
+  /** The writer computes, or is in the wait that follows. That may be a long sync of much data. */
+  #isInLargeWork = false;
 
   /** Call it every `progressTickMs`, without a sample if the writer has nothing to do. */
   tick(sample: WriterSample | undefined): void {
-    const last = this.#last;
+    const interval = intervalBetween(this.#last?.activity, sample?.activity);
+    const isSameTask = sample !== undefined && sample.task === this.#last?.task;
     this.#last = sample;
-    this.diskWaitMs = undefined;
-    if (sample === undefined || sample.task !== last?.task) {
-      this.stalledTicks = 0;
-      this.cpuMs = 0;
-      return;
-    }
-    this.stalledTicks += 1;
-    const [before, now] = [last.activity, sample.activity];
-    if (now === undefined || now.pid !== before?.pid) return;
-    this.cpuMs += now.cpuMs - before.cpuMs;
-    const hasComputed = now.isRunnable || now.cpuMs > before.cpuMs;
-    const waits = now.waits - before.waits;
-    if (!hasComputed && waits > 0) this.diskWaitMs = (this.stalledTicks * progressTickMs) / waits;
-    if (hasComputed || waits > 0) this.stalledTicks = 0;
+    const { cpuMs = 0, waits = 0, isRunnable = false } = interval ?? {};
+    const hasWorked = isRunnable || cpuMs > 0 || waits > 0;
+    this.stalledTicks = isSameTask && !hasWorked ? this.stalledTicks + 1 : 0;
+    this.cpuMs = isSameTask ? this.cpuMs + cpuMs : 0;
+    this.#isInLargeWork =
+      cpuMs > waitingCpuMsMax || (this.#isInLargeWork && isSameTask && waits === 0);
+    this.diskWaitMs = this.#isInLargeWork ? undefined : this.#measureWait(interval, isSameTask);
+    this.#waitTicks = this.diskWaitMs === 'pending' ? this.#waitTicks + 1 : 0;
+  }
+
+  #measureWait(interval: Interval | undefined, isSameTask: boolean): WriterProgress['diskWaitMs'] {
+    // With slow reads, a small write may consist of one wait, so the end of a task has to count.
+    // By itself such a tick proves nothing, because the writer may have been idle between tasks.
+    const wasWaiting = this.diskWaitMs === 'pending' || (this.diskWaitMs ?? 0) >= slowMsMin;
+    if (!isSameTask && !wasWaiting) return undefined;
+    const waitedMs = this.#waitTicks * progressTickMs;
+    if (interval === undefined || interval.wasRunnable || interval.isRunnable)
+      return waitedMs > 0 ? waitedMs : undefined;
+    return interval.waits === 0 ? 'pending' : waitedMs + progressTickMs / interval.waits;
   }
 }

@@ -23,6 +23,13 @@ const runWorkloads = (seed: number): Counts[] =>
     return counts;
   });
 
+const runWithSlowFaults = (seed: number): Counts => {
+  const run = { seed, workload: 'sequencer', steps, trace: false, hasSlowFaults: true } as const;
+  const { failure, counts } = runSeed(run);
+  assert.equal(failure, undefined, `replay: npm run sim -- --slow --seeds 1 --from ${seed}`);
+  return counts;
+};
+
 test(`the cluster stays safe and recovers for ${seedCount} fixed seeds`, () => {
   const totals = createCounts();
   const names = Object.keys(totals) as (keyof typeof totals)[];
@@ -38,9 +45,7 @@ test(`the cluster stays safe and recovers for ${seedCount} fixed seeds`, () => {
     for (const name of names) totals[name] += counts[name];
   }
   for (let seed = 1; seed <= slowSeedCount; seed += 1) {
-    const run = { seed, workload: 'sequencer', steps, trace: false, hasSlowFaults: true } as const;
-    const { failure, counts } = runSeed(run);
-    assert.equal(failure, undefined, `replay: npm run sim -- --slow --seeds 1 --from ${seed}`);
+    const counts = runWithSlowFaults(seed);
     for (const name of names) totals[name] += counts[name];
   }
   for (const name of names) assert.ok(totals[name] > 0, `some seed has ${name}`);
@@ -82,10 +87,7 @@ test('a blocked node gets a snapshot from a leader whose disk was once rolled ba
 });
 
 test('writes resume if the writer of the leader is slow while its log is fast', () => {
-  for (const seed of [1_731_268_812, 1_731_269_153, 1_731_269_404]) {
-    const run = { seed, workload: 'sequencer', steps, trace: false, hasSlowFaults: true } as const;
-    assert.equal(runSeed(run).failure, undefined, `seed ${seed}`);
-  }
+  for (const seed of [1_731_268_812, 1_731_269_153, 1_731_269_404]) runWithSlowFaults(seed);
 });
 
 test('the same seed gives the same run', () => {

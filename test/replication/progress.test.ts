@@ -236,6 +236,17 @@ test('a client that sends one statement just before each tick does not fake a sl
   }
 });
 
+test('such a client cannot turn one real long wait into a slow disk', () => {
+  const writer = new WriterProgress();
+  const disk = new DiskLatency({ raise: () => undefined, clear: () => undefined });
+  for (let tick = 0; tick < 20; tick++) {
+    const task = Math.max(tick - 2, 0);
+    writer.tick({ task, activity: { ...asleep, waits: task } });
+    disk.tick(writer.diskWaitMs);
+    assert.equal(disk.isSlow, false, `tick ${tick}`);
+  }
+});
+
 test('the long sync at the end of a large write does not count as a slow operation', () => {
   const writer = new WriterProgress();
   const syncing = { ...asleep, cpuMs: 800, waits: 1 };

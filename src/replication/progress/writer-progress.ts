@@ -17,6 +17,9 @@ export interface WriterSample {
 /** With more CPU time in a tick, the writer was computing. */
 const waitingCpuMsMax = progressTickMs / 10;
 
+/** Too few for a client that times its statements to make a slow disk of one real long wait. */
+const countedTaskEndsMax = 2;
+
 /** What one process has done between two ticks. */
 interface Interval {
   readonly cpuMs: number;
@@ -54,6 +57,8 @@ export class WriterProgress {
   #waitTicks = 0;
   /** The writer computes, or is in the wait that follows. That may be a long sync of much data. */
   #isInLargeWork = false;
+  /** Consecutive ticks that each saw another task than the tick before. */
+  #taskEnds = 0;
 
   /** Call it every `progressTickMs`, without a sample if the writer has nothing to do. */
   tick(sample: WriterSample | undefined): void {
@@ -64,6 +69,7 @@ export class WriterProgress {
     const hasWorked = isRunnable || cpuMs > 0 || waits > 0;
     this.stalledTicks = isSameTask && !hasWorked ? this.stalledTicks + 1 : 0;
     this.cpuMs = isSameTask ? this.cpuMs + cpuMs : 0;
+    this.#taskEnds = isSameTask ? 0 : this.#taskEnds + 1;
     this.#isInLargeWork =
       cpuMs > waitingCpuMsMax || (this.#isInLargeWork && isSameTask && waits === 0);
     this.diskWaitMs = this.#isInLargeWork ? undefined : this.#measureWait(interval, isSameTask);
@@ -74,7 +80,7 @@ export class WriterProgress {
     // With slow reads, a small write may consist of one wait, so the end of a task has to count.
     // By itself such a tick proves nothing, because the writer may have been idle between tasks.
     const wasWaiting = this.diskWaitMs === 'pending' || (this.diskWaitMs ?? 0) >= slowMsMin;
-    if (!isSameTask && !wasWaiting) return undefined;
+    if (!isSameTask && (!wasWaiting || this.#taskEnds > countedTaskEndsMax)) return undefined;
     const waitedMs = this.#waitTicks * progressTickMs;
     if (interval === undefined || interval.wasRunnable || interval.isRunnable)
       return waitedMs > 0 ? waitedMs : undefined;

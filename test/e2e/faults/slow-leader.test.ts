@@ -107,6 +107,13 @@ test('a cluster judges its leader by progress', needsFileFaults, async (t) => {
     await leader.waitForAlarm('disk_slow');
   });
 
+  await t.test('its writer waits seconds for the disk, while its syncs are fast', async () => {
+    const { leader, followers } = await recover();
+    leader.files.delay({ path: join(leader.data, 'writer.marker'), kinds: ['write'] }, 3000);
+    await writeUntilReplaced(leader, followers[0]);
+    await leader.waitForAlarm('disk_slow');
+  });
+
   await t.test('its links carry heartbeats, but no large packets', async () => {
     const { leader, followers } = await recover();
     for (const { at } of followers) proxy.stallLarge(leader.at, at, 1400);

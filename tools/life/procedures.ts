@@ -60,7 +60,7 @@ const promote: Step = {
   run: async ({ site }) => {
     const machine = site.newMachine();
     await site.join(machine, '--read-replica');
-    site.configureBackups(machine);
+    site.configureClusterSettings(machine);
     await machine.restart();
     await site.pick().run('promote', machine.name);
     await site.addVoter(machine);

@@ -86,12 +86,17 @@ export class Site {
     machine.configure('backup.auto', backupSettings);
   }
 
+  /** What a voter receives when it joins. The first node and a read replica need it by hand. */
+  configureClusterSettings(machine: Machine): void {
+    this.configureBackups(machine);
+    machine.configure('cdc.enabled', true);
+  }
+
   /** Starts a cluster from what the store has: "Start again" in docs/guides/rebuilding.md. */
   async startCluster(first: Machine): Promise<Client> {
     await first.run('init', '--name', first.name, '--advertise', '127.0.0.1', ...first.portOptions);
     const client = new Client(first);
-    this.configureBackups(first);
-    first.configure('cdc.enabled', true);
+    this.configureClusterSettings(first);
     await first.start();
     return client;
   }

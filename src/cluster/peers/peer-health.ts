@@ -65,14 +65,15 @@ export class PeerHealth {
   }
 
   /**
-   * On the leader: what a member has last reported, however long ago, because a link that stalls
-   * the log stalls the reports too. Undefined if nothing at all arrives from the member.
+   * On the leader: what a member has recently reported. Undefined if nothing at all arrives from
+   * the member. Without a recent report it counts as able to lead: a link that stalls the log
+   * stalls the reports too, so the leader would never learn that an earlier fault has ended.
    */
   conditionOf(name: string): VoterCondition | undefined {
     const { self, transport } = this.#options;
     if (name === self) return conditionFrom(this.#describeSelf());
     if (transport.silentMs(name) > silentMsMax) return undefined;
-    return this.#reports.get(name) ?? { canServe: true, diskMs: undefined };
+    return this.#recentReport(name) ?? { canServe: true, diskMs: undefined };
   }
 
   /** On the leader: for how long a voter has been applying its next entries, if that is known. */

@@ -114,7 +114,7 @@ const createLeader = (peers: Readonly<Record<string, Peer>>, tripMs = 0) => {
     state.nowMs += 1000;
     await request();
   };
-  return { request, state, poll, raft, apiHealth, leadership, transfers: events };
+  return { health, request, state, poll, raft, apiHealth, leadership, transfers: events };
 };
 
 test('skew under two seconds raises no alarm, regardless of round-trip time', async () => {
@@ -210,6 +210,17 @@ test('voters with full disks are reported if the quorum depends on them', async 
   state.role = 'follower';
   await poll();
   assert.equal(state.full, '');
+});
+
+test('the fault that a voter has reported is forgotten once no further reports arrive', async () => {
+  const { health, poll, state } = createLeader({
+    n2: { offsetMs: 0, isFull: true, condition: 'starting' },
+  });
+  await poll();
+  state.nowMs += 5000;
+  assert.partialDeepStrictEqual(health.conditionOf('n2'), { canServe: false, diskMs: Infinity });
+  state.nowMs += 1;
+  assert.deepEqual(health.conditionOf('n2'), { canServe: true, diskMs: undefined });
 });
 
 test('a voter that cannot serve is passed over as the successor, despite its longer log', async () => {

@@ -126,6 +126,19 @@ test('a cluster judges its leader by progress', needsFileFaults, async (t) => {
       .waitForAlarm('link_stalled');
   });
 
+  await t.test('its links stall while the disk of a follower pauses for a moment', async () => {
+    const { leader, followers } = await recover();
+    const [paused, other] = followers;
+    paused.files.hang({ path: paused.data, kinds: ['sync'] });
+    assert.ok(await tryWrite(leader));
+    await paused.waitForAlarm('log_stalled');
+    for (const { at } of followers) proxy.stallLarge(leader.at, at, 1400);
+    // The health calls queue behind this write, so the leader never hears that the disk is back.
+    assert.equal(await tryWrite(leader, 4000, 1000), false);
+    paused.files.heal();
+    await writeUntilReplaced(leader, other, 4000);
+  });
+
   await t.test('it stays while one write takes ten seconds on slow links', async () => {
     const { leadership, leader, followers } = await recover();
     for (const { at } of followers) proxy.throttle(leader.at, at, 100_000);

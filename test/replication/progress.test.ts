@@ -247,6 +247,20 @@ test('such a client cannot turn one real long wait into a slow disk', () => {
   }
 });
 
+test('writes that each wait for little more than a tick show a slow disk', () => {
+  for (const waitMs of [1100, 1200, 1300]) {
+    const writer = new WriterProgress();
+    const disk = new DiskLatency({ raise: () => undefined, clear: () => undefined });
+    for (let tick = 0; tick < 30; tick++) {
+      const task = Math.floor((1000 * tick) / waitMs);
+      disk.recordSync(2);
+      writer.tick({ task, activity: { ...asleep, waits: task } });
+      disk.tick(writer.diskWaitMs);
+    }
+    assert.ok(disk.isSlow, `${waitMs} ms`);
+  }
+});
+
 test('the long sync at the end of a large write does not count as a slow operation', () => {
   const writer = new WriterProgress();
   const syncing = { ...asleep, cpuMs: 800, waits: 1 };

@@ -49,7 +49,7 @@ export class WriterProgress {
   cpuMs = 0;
   /**
    * If the writer did little but wait for the disk during the last tick: the duration of a wait
-   * that has ended, or `pending` if none has. Otherwise undefined.
+   * that has ended, or `pending` if none is known yet. Otherwise undefined.
    */
   diskWaitMs: number | 'pending' | undefined;
   #last: WriterSample | undefined;
@@ -73,17 +73,20 @@ export class WriterProgress {
     this.#isInLargeWork =
       cpuMs > waitingCpuMsMax || (this.#isInLargeWork && isSameTask && waits === 0);
     this.diskWaitMs = this.#isInLargeWork ? undefined : this.#measureWait(interval, isSameTask);
-    this.#waitTicks = this.diskWaitMs === 'pending' ? this.#waitTicks + 1 : 0;
+    this.#waitTicks = this.diskWaitMs === 'pending' && waits === 0 ? this.#waitTicks + 1 : 0;
   }
 
   #measureWait(interval: Interval | undefined, isSameTask: boolean): WriterProgress['diskWaitMs'] {
     // With slow reads, a small write may consist of one wait, so the end of a task has to count.
     // By itself such a tick proves nothing, because the writer may have been idle between tasks.
     const wasWaiting = this.diskWaitMs === 'pending' || (this.diskWaitMs ?? 0) >= slowMsMin;
-    if (!isSameTask && (!wasWaiting || this.#taskEnds > countedTaskEndsMax)) return undefined;
+    if (!isSameTask && !wasWaiting) return undefined;
     const waitedMs = this.#waitTicks * progressTickMs;
     if (interval === undefined || interval.wasRunnable || interval.isRunnable)
       return waitedMs > 0 ? waitedMs : undefined;
-    return interval.waits === 0 ? 'pending' : waitedMs + progressTickMs / interval.waits;
+    if (interval.waits === 0) return 'pending';
+    const waitMs = waitedMs + progressTickMs / interval.waits;
+    // Writes of just over a tick look like timed statements, until one of them spans two ticks.
+    return waitMs >= slowMsMin && this.#taskEnds > countedTaskEndsMax ? 'pending' : waitMs;
   }
 }

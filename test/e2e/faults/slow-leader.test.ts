@@ -109,7 +109,7 @@ test('a cluster judges its leader by progress', needsFileFaults, async (t) => {
 
   await t.test('its writer waits seconds for the disk, while its syncs are fast', async () => {
     const { leader, followers } = await recover();
-    leader.files.delay({ path: join(leader.data, 'writer.marker'), kinds: ['write'] }, 3000);
+    leader.files.delay({ path: join(leader.data, 'writer.marker'), kinds: ['write'] }, 2500);
     await writeUntilReplaced(leader, followers[0]);
     await leader.waitForAlarm('disk_slow');
   });

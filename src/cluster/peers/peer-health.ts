@@ -65,14 +65,16 @@ export class PeerHealth {
   }
 
   /**
-   * On the leader: what a member has recently reported. Undefined if nothing at all arrives from
-   * the member. Without a recent report it counts as able to lead: a link that stalls the log
-   * stalls the reports too, so the leader would never learn that an earlier fault has ended.
+   * On the leader: what a member has last reported. Undefined if nothing at all arrives from the
+   * member. The report of a fault expires: a link that stalls the log stalls the reports too, so
+   * the leader would never learn that the fault has ended.
    */
   conditionOf(name: string): VoterCondition | undefined {
     const { self, transport } = this.#options;
     if (name === self) return conditionFrom(this.#describeSelf());
     if (transport.silentMs(name) > silentMsMax) return undefined;
+    const last = this.#reports.get(name);
+    if (last !== undefined && isFitToLead(last)) return last;
     return this.#recentReport(name) ?? { canServe: true, diskMs: undefined };
   }
 
@@ -92,6 +94,7 @@ export class PeerHealth {
     }
     this.#checkClocks();
     this.#checkDisks();
+    this.#expireStalls();
     if (apiHealth.isFailing) this.#resign();
     void this.refresh();
   }
@@ -133,7 +136,7 @@ export class PeerHealth {
     const offsetMs = health.wallMs - halfWayMs;
     const { canServe, diskMs } = conditionFrom(health);
     this.#reports.set(name, { offsetMs, atMs, isFull, stalledMs, canServe, diskMs });
-    leadership.reportServing(name, canServe && (diskMs ?? 0) < diskMsMax);
+    leadership.reportServing(name, isFitToLead({ canServe, diskMs }));
     raft.reportStalled(name, stalledMs >= stalledMsMax);
   }
 
@@ -142,6 +145,15 @@ export class PeerHealth {
     return health !== undefined && this.#options.clock.monotonicMs() - health.atMs <= reportTtlMs
       ? health
       : undefined;
+  }
+
+  /** Raft refuses a transfer to a stalled voter, which must not outlast the voter's report. */
+  #expireStalls(): void {
+    const { raft } = this.#options;
+    for (const name of raft.membership.voters) {
+      const hasExpired = this.#reports.has(name) && this.#recentReport(name) === undefined;
+      if (hasExpired) raft.reportStalled(name, false);
+    }
   }
 
   /**
@@ -179,6 +191,9 @@ export class PeerHealth {
     if (isAhead || laterClocks.length * 2 > voters.length) this.#resign();
   }
 }
+
+const isFitToLead = ({ canServe, diskMs = 0 }: VoterCondition): boolean =>
+  canServe && diskMs < diskMsMax;
 
 /** Earlier releases leave out the optional fields. */
 const conditionFrom = (health: {

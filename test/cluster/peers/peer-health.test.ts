@@ -213,14 +213,21 @@ test('voters with full disks are reported if the quorum depends on them', async 
 });
 
 test('the fault that a voter has reported is forgotten once no further reports arrive', async () => {
-  const { health, poll, state } = createLeader({
-    n2: { offsetMs: 0, isFull: true, condition: 'starting' },
-  });
+  const n2: Peer = { offsetMs: 0, isFull: true, stalledMs: 1000, condition: 'starting' };
+  const n3: Peer = { offsetMs: 0 };
+  const { health, poll, request, raft, state } = createLeader({ n2, n3 });
   await poll();
+  n2.isUp = false;
+  n3.isUp = false;
   state.nowMs += 5000;
+  await request();
+  assert.equal(raft.followers[0]?.isStalled, true);
   assert.partialDeepStrictEqual(health.conditionOf('n2'), { canServe: false, diskMs: Infinity });
   state.nowMs += 1;
+  await request();
+  assert.equal(raft.followers[0]?.isStalled, false);
   assert.deepEqual(health.conditionOf('n2'), { canServe: true, diskMs: undefined });
+  assert.equal(health.conditionOf('n3')?.diskMs, 0, 'a fast disk is remembered');
 });
 
 test('a voter that cannot serve is passed over as the successor, despite its longer log', async () => {

@@ -9,6 +9,7 @@ import { LeaderProgress, type VoterCondition } from '#replication/progress/leade
 import { WriterProgress } from '#replication/progress/writer-progress.ts';
 import {
   a,
+  acceptedBy,
   b,
   c,
   contentsWith,
@@ -127,6 +128,22 @@ test('so does one to which no follower can forward a write', () => {
   const { connected, run } = createLeader();
   connected.clear();
   assert.deepEqual([run(), run()], ['hands over at 5', 'steps down at 0']);
+});
+
+test('on a connection that is in doubt, only steady acknowledgements keep the leader', () => {
+  const runAcknowledging = (isAcknowledged: (tick: number) => boolean): string => {
+    const { node, connected, runWith } = createLeader();
+    connected.clear();
+    return runWith((tick) => {
+      if (!isAcknowledged(tick)) return;
+      propose(node, 'x');
+      node.receive(acceptedBy(b, 2, node.raft.lastIndex));
+    });
+  };
+  assert.deepEqual(
+    [runAcknowledging((tick) => tick === 5), runAcknowledging(() => true)],
+    ['hands over at 6', 'stays'],
+  );
 });
 
 test('a large entry on a slow link is no stall, unless it always breaks off', () => {

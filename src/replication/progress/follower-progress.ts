@@ -68,7 +68,12 @@ export class FollowerProgress {
   #nextWait({ node, match }: Follower): Wait {
     const wait = this.#waits.get(node);
     const incomingBytes = this.#options.partialBytesFrom(node);
-    if (wait?.match !== match) return { match, partialBytes: 0, incomingBytes, stalledTicks: 0 };
+    if (wait?.match !== match) {
+      // When a stalled connection is replaced, a few small acknowledgements pass before the next
+      // one stalls too. Starting the count again would double the time without writes.
+      const stalledTicks = this.#options.isConnected(node) ? 0 : this.stalledTicksOf(node);
+      return { match, partialBytes: 0, incomingBytes, stalledTicks };
+    }
     const isLinkBusy = incomingBytes > 0 && incomingBytes !== wait.incomingBytes;
     return { ...wait, incomingBytes, stalledTicks: wait.stalledTicks + (isLinkBusy ? 0 : 1) };
   }

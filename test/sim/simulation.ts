@@ -120,7 +120,9 @@ export const runSeed = (options: RunOptions): RunResult => {
     raftOptions: {
       electionTicks: 6,
       heartbeatTicks: 2,
-      appendBytesMax: random.pick([200, 1000, 10_000]),
+      // A real append holds a whole batch of writes. The check of availability needs that too,
+      // because a batch in tiny appends takes many round trips of a slow link.
+      appendBytesMax: random.pick(hasSlowFaults ? [10_000] : [200, 1000, 10_000]),
       inFlightMessagesMax: random.pick([1, 4, 32]),
       cachedBytesMax,
     },

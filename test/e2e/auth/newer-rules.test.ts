@@ -8,19 +8,20 @@ import { test } from 'node:test';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually, removeDirectory, stockade } from '#test/e2e/support/cluster.ts';
 import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
-import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
+import { programOfCommit, releaseWithoutNewerRules } from '#test/e2e/support/old-release.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
 
 const newerRules = [['--views', 'totals'], ['--schema'], ['--audit-reads']];
 
 test(
   'a new rule needs every member, and then keeps older nodes out',
-  requiresCommit(previousRelease),
+  requiresCommit(releaseWithoutNewerRules),
   async (t) => {
     const cluster = await Cluster.withoutNodes(3);
     const [first, second, third] = cluster.file.nodes;
     assert.ok(first && second && third);
-    const startOld = () => startNode(t, third.config, 'ignore', programOfCommit(previousRelease));
+    const startOld = () =>
+      startNode(t, third.config, 'ignore', programOfCommit(releaseWithoutNewerRules));
     let log = '';
     startNode(t, first.config, 'pipe').stderr?.on('data', (chunk) => {
       log += chunk;

@@ -12,13 +12,11 @@ import { assertReplicasMatch, compactLog } from '#test/e2e/support/writes.ts';
 
 const needsRelease = requiresCommit(previousRelease);
 
-/** The old members apply the entries of a purge, but cannot confirm it. */
-const requirePartialPurge = (data: string) =>
+/** The old members apply the entries of a purge, and confirm it. */
+const requirePurge = (data: string) =>
   eventually('a purge ends without an election', async () => {
     await transferLeadership(data, 'n1');
-    const { code, stdout } = await stockade(['purge', '--force', '--data', data]);
-    assert.notEqual(code, 0);
-    return /n1: purged\nn2: NOT purged: it runs a release before/.test(stdout);
+    return (await stockade(['purge', '--force', '--data', data])).code === 0;
   });
 
 test('a rolling upgrade under load loses no acknowledged write', needsRelease, async (t) => {
@@ -39,7 +37,7 @@ test('a rolling upgrade under load loses no acknowledged write', needsRelease, a
     for (const leader of nodes.slice(at, at + 2)) {
       await load.waitForProgress(`${name} is new`, 20);
       await transferLeadership(data, leader.name);
-      if (at === 0 && leader.name === name) await requirePartialPurge(data);
+      if (at === 0 && leader.name === name) await requirePurge(data);
     }
   }
   await load.waitForProgress('all nodes are new', 20);

@@ -8,6 +8,7 @@ import { applySettings, readerSettings } from '#db/storage/connection-settings.t
 import { currentDatabaseFiles, prepareDatabaseFiles } from '#db/storage/database-files.ts';
 import type { Position } from '#db/storage/position.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
+import type { KeptWrite } from '#db/writer/session.ts';
 import type { AppliedBatch, CommittedEntry, Writer } from '#db/writer/writer.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
@@ -27,6 +28,8 @@ export interface ReplayBase {
 /** Sees the entries from `firstIndex` on, each in a transaction of its own. */
 export interface ReplayObserver extends Disposable {
   readonly firstIndex: number;
+  /** See `WriterOptions`. */
+  readonly keptWrites: KeptWrite[];
   /** Must call `apply` once, and return its result. No checkpoint runs meanwhile. */
   observe(entry: Entry, dataDirectory: string, apply: () => AppliedBatch): AppliedBatch;
 }
@@ -56,7 +59,8 @@ export class Replayer implements Disposable {
   async apply(entries: readonly Entry[]): Promise<void> {
     for (const entry of entries) checkEntry(entry);
     const dataDirectory = this.#dataDirectory;
-    this.#writer ??= openWriter({ dataDirectory, isRestoring: true, ...this.#effects });
+    const keptWrites = this.#observer?.keptWrites;
+    this.#writer ??= openWriter({ dataDirectory, isRestoring: true, keptWrites, ...this.#effects });
     let rest = entries.map((entry) => ({ ...entry, render: 0 }));
     while (rest.length > 0) {
       const batch = this.#applySome(this.#writer, rest);

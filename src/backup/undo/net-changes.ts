@@ -2,8 +2,10 @@
 // conflict with reversing it. Comparing values at the end would not be enough: another row may have
 // taken a key, and have the same values.
 import { isDeepStrictEqual } from 'node:util';
+import type { Engine } from '#db/sqlite/connection.ts';
+import { keyText, parentKeyText } from './keys.ts';
 import { cannotUndo } from './report.ts';
-import { type ChangedRow, type Row, valuesAt } from './row-finder.ts';
+import type { ChangedRow, Row } from './row-finder.ts';
 import { type ForeignKey, positionsOf, type Schema, type Table } from './schema.ts';
 
 /** A row that an undo takes from `now` back to `old`. Undefined: the row does not exist. */
@@ -35,6 +37,10 @@ export class NetChanges {
   readonly #conflicts: Conflict[] = [];
   /** The last entry of others that gave a row these values of a key, by `keyText`. */
   readonly #keysTaken = new Map<string, number>();
+  /** The last entry of others that may have given a row of this table another parent key. */
+  readonly #parentsChanged = new Map<string, number>();
+  /** The last entry of others whose rows are not known. */
+  #uncomparedIndex: number | undefined;
   #heldBytes = 0;
 
   /** The first chosen entry whose changes to this table are still to be reversed. */
@@ -55,6 +61,7 @@ export class NetChanges {
   /** Adds the rows of an entry that is to be undone. @throws CodedError `safety_check` */
   addChosen(index: number, table: Table, rows: ReadonlyMap<string, ChangedRow>): void {
     for (const [identity, { before, after }] of rows) {
+      this.#catchUp(table, identity, before);
       const earlier = this.#reversals.get(table.name)?.get(identity);
       const reversal = { table, index, old: before, ...earlier, now: after };
       this.#set(table, identity, isDeepStrictEqual(reversal.old, after) ? undefined : reversal);
@@ -75,31 +82,66 @@ export class NetChanges {
         ({ child, parent }) => parent.table === table && this.#reversals.has(child.table.name),
       )
       .map(({ parent }) => positionsOf(parent));
-    // A row with another hidden rowid has another identity, even if its primary key is the same.
-    if (table.hasHiddenRowid) keys.push(table.primaryKey);
+    const hasGeneratedKey = keys.flat().includes(-1);
+    // A row with another hidden rowid, or with 'a' for 'A', has another identity but the same key.
+    if (this.#reversals.has(table.name) && table.uniqueKeys.length > 0) keys.push(table.primaryKey);
     for (const [identity, row] of rows) {
+      this.#catchUp(table, identity, row.before);
       this.#addOtherRow(index, table, identity, row);
       for (const key of keys) {
         const taken = keyText(table, key, row.after);
-        if (taken !== undefined && taken !== keyText(table, key, row.before))
-          this.#keysTaken.set(taken, index);
+        if (taken === undefined || taken === keyText(table, key, row.before)) continue;
+        this.#keysTaken.set(taken, index);
+        this.#parentsChanged.set(table.name, index);
       }
+      if (hasGeneratedKey && row.after !== undefined) this.#parentsChanged.set(table.name, index);
     }
   }
 
+  /** Adds an entry that is to be kept, and whose rows are not known. */
+  addUncompared(index: number): void {
+    this.#uncomparedIndex = index;
+  }
+
+  /** Describes the foreign keys with a generated column whose parents may have been replaced. */
+  findUncomparedKeys(reversals: readonly Reversal[], { foreignKeys }: Schema): readonly string[] {
+    return foreignKeys.flatMap(({ child, parent }) => {
+      const key = positionsOf(child);
+      if (![...key, ...positionsOf(parent)].includes(-1)) return [];
+      const changedIndex = this.#parentsChanged.get(parent.table.name) ?? 0;
+      const mayGetOtherParent = ({ table, index, old, now }: Reversal): boolean =>
+        table.name === child.table.name &&
+        index < changedIndex &&
+        old !== undefined &&
+        key.some((at) => at < 0 || old[at] !== now?.[at]);
+      if (!reversals.some(mayGetOtherParent)) return [];
+      return `rows of ${child.table.name} may get another parent: entry ${changedIndex} has changed ${parent.table.name}, and generated keys cannot be compared`;
+    });
+  }
+
   /** What can be reversed as far as the history shows, and what cannot. */
-  result({ foreignKeys }: Schema): { reversals: Reversal[]; conflicts: Conflict[] } {
+  result(
+    { foreignKeys }: Schema,
+    engine: Engine,
+  ): { reversals: Reversal[]; conflicts: Conflict[] } {
     const reversals: Reversal[] = [];
     const conflicts = [...this.#conflicts];
     for (const [name, rows] of this.#reversals) {
       const links = foreignKeys.filter(({ child }) => child.table.name === name);
       for (const reversal of rows.values()) {
-        const reason = this.#findReusedKey(reversal, links);
+        const reason = this.#findReusedKey(reversal, links, engine);
         if (reason === undefined) reversals.push(reversal);
         else conflicts.push({ reversal, reason });
       }
     }
     return { reversals: withoutConflicts(reversals, conflicts), conflicts };
+  }
+
+  /** A row that is not as it was last seen has changed in an entry that was not compared. */
+  #catchUp(table: Table, identity: string, current: Row | undefined): void {
+    if (this.#uncomparedIndex === undefined) return;
+    const before = this.#reversals.get(table.name)?.get(identity)?.now;
+    this.#addOtherRow(this.#uncomparedIndex, table, identity, { before, after: current });
   }
 
   #addOtherRow(index: number, table: Table, identity: string, row: ChangedRow): void {
@@ -122,19 +164,20 @@ export class NetChanges {
     this.#set(table, identity, undefined);
   }
 
-  /** A restored row must not become the child of a stranger that has its parent's key. */
+  /** A restored row must not become the child of another row that has its parent's key. */
   #findReusedKey(
     { table, index, old, now }: Reversal,
     links: readonly ForeignKey[],
+    engine: Engine,
   ): string | undefined {
     const takenAt = (key = ''): number => this.#keysTaken.get(key) ?? 0;
     const ownIndex = now === undefined ? takenAt(keyText(table, table.primaryKey, old)) : 0;
     if (ownIndex > index) return `entry ${ownIndex} has reused its key`;
-    for (const { child, parent } of links) {
-      const [oldKey, currentKey] = [old, now].map((row) =>
-        keyText(parent.table, positionsOf(parent), row, positionsOf(child)),
-      );
-      if (oldKey !== currentKey && takenAt(oldKey) > index)
+    for (const link of links) {
+      const { parent } = link;
+      if (!this.#parentsChanged.has(parent.table.name)) continue;
+      const oldKey = parentKeyText(link, old, engine);
+      if (takenAt(oldKey) > index && oldKey !== parentKeyText(link, now, engine))
         return `entry ${takenAt(oldKey)} has reused the key of its parent in ${parent.table.name}`;
     }
     return undefined;
@@ -172,22 +215,6 @@ export const withoutConflicts = (
 
 const replaces = (inserted: Reversal, deleted: Reversal): boolean =>
   inserted.old === undefined && deleted.now === undefined && deleted.index <= inserted.index;
-
-/**
- * Names a value of a table's key. Undefined if the row has none.
- *
- * @param positions where the row has the value, if it is the row of a child table
- */
-const keyText = (
-  table: Table,
-  key: readonly number[],
-  row: Row | undefined,
-  positions = key,
-): string | undefined => {
-  if (row === undefined || key.length === 0) return undefined;
-  if (positions.some((at) => (row[at] ?? 'NULL') === 'NULL')) return undefined;
-  return JSON.stringify([table.name, key, valuesAt(row, positions)]);
-};
 
 const bytesOf = (reversal: Reversal | undefined): number => {
   if (reversal === undefined) return 0;

@@ -15,6 +15,8 @@ export const undoReportSchema = fields({
     maxItems: listedConflictsMax,
   }),
   conflictCount: count(),
+  /** The conflicts that are not rows: each describes what could not be compared or reversed. */
+  untracked: texts,
   /** Full-text indexes that differ from their content, both with and without the script. */
   staleIndexes: texts,
   /** The script is too long for one write request; see docs/internals/formats/load.md. */

@@ -28,7 +28,7 @@ export interface EntryChanges {
 }
 
 /** Joins some values of a row. */
-export const valuesAt = (row: Row, positions: readonly number[]): string =>
+const valuesAt = (row: Row, positions: readonly number[]): string =>
   positions.map((at) => row[at]).join();
 
 /** Follows one database file, which its writer must have open. */
@@ -65,7 +65,12 @@ export class RowFinder implements Disposable {
       const shape = this.#shapes.tables.get(table.name);
       if (shape !== undefined) wanted.set(shape.root, { table, shape });
     }
-    const byRoot = changedRows(this.#versions, this.#map, writtenPages, (root) => wanted.has(root));
+    const { before, after } = this.#versions;
+    const byRoot = changedRows(this.#versions, this.#map, writtenPages, {
+      isWanted: (root) => wanted.has(root),
+      // A page that is not mapped may not have existed.
+      isUnchanged: (page) => this.#map.has(page) && before.page(page).equals(after.page(page)),
+    });
     const rows = new Map<Table, ReadonlyMap<string, ChangedRow>>();
     for (const [root, { table, shape }] of wanted) {
       const changes = byRoot?.get(root);

@@ -1,4 +1,5 @@
 // What an undo needs to know about a schema: how rows are identified, and what links them.
+import { affinityOf } from '#db/changes/table-shapes.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
 import {
   columnsOf,
@@ -11,19 +12,26 @@ import { foldCase } from '#sql/names.ts';
 import { isInternalName } from '#sql/statement-class.ts';
 import type { VirtualTable } from '#sql/virtual-tables.ts';
 
+/** Columns with the collations under which they are unique. A rowid has none. */
+export type UniqueKey = readonly { readonly at: number; readonly collation: string | undefined }[];
+
 /** An ordinary table. Numbers are positions in `columns`. */
 export interface Table {
   readonly name: string;
   readonly sql: string;
   /** Those that are not generated. A rowid that no column aliases comes first. */
   readonly columns: readonly string[];
+  /** For each column: TEXT, BLOB, or one of the numeric affinities. */
+  readonly affinities: readonly string[];
   readonly hasHiddenRowid: boolean;
   /** The declared primary key; empty if there is none. */
   readonly primaryKey: readonly number[];
   /** The primary key, and a hidden rowid. If one of them changes, the row counts as another. */
   readonly identity: readonly number[];
-  /** The key of the table's b-tree, with the collations under which it is unique. */
-  readonly locator: readonly { readonly at: number; readonly collation: string | undefined }[];
+  /** The key of the table's b-tree. */
+  readonly locator: UniqueKey;
+  /** Those of the unique indexes that cover all rows, and compute nothing. */
+  readonly uniqueKeys: readonly UniqueKey[];
   /** The columns on which a unique index may depend. */
   readonly unique: readonly number[];
 }
@@ -80,7 +88,9 @@ export const positionsOf = ({ table, names }: KeyColumns): readonly number[] =>
 
 const primaryKeySql = 'SELECT name FROM temp.pragma_table_info(?) WHERE pk > 0 ORDER BY pk';
 
-const uniqueColumnsSql = `SELECT x.name, x.coll, l.origin, l.partial
+const typesSql = 'SELECT type FROM temp.pragma_table_info(?) ORDER BY cid';
+
+const uniqueColumnsSql = `SELECT x.name, x.coll, l.origin, l.partial, l.name
   FROM temp.pragma_index_list(?) AS l, temp.pragma_index_xinfo(l.name) AS x
   WHERE l."unique" AND x.key`;
 
@@ -97,18 +107,34 @@ const readTable = (engine: Engine, object: StoredObject): Table => {
     typeof column === 'string' ? columns.indexOf(column) : -1;
   const primaryKey = keyNames.map(positionOf);
   const identity = hasHiddenRowid ? [0, ...primaryKey] : primaryKey;
+  const keyOf = (index: typeof indexed): UniqueKey =>
+    index.map(([column, collation]) => ({ at: positionOf(column), collation: String(collation) }));
   const locator = hasRowids(object)
     ? identity.slice(0, 1).map((at) => ({ at, collation: undefined }))
-    : keyIndex.map(([column, collation]) => ({
-        at: positionOf(column),
-        collation: String(collation),
-      }));
+    : keyOf(keyIndex);
   // An expression, a generated column or the condition of a partial index can use any column.
-  const isComputed = indexed.some(
-    ([column, , , partial]) => positionOf(column) < 0 || partial === 1,
+  const isComputed = (index: typeof indexed): boolean =>
+    index.some(([column, , , partial]) => positionOf(column) < 0 || partial === 1);
+  const indexes = [...Map.groupBy(indexed, ([, , , , index]) => index).values()];
+  return {
+    name,
+    sql,
+    columns,
+    affinities: [...(hasHiddenRowid ? ['INTEGER'] : []), ...readAffinities(engine, object)],
+    hasHiddenRowid,
+    primaryKey,
+    identity,
+    locator,
+    uniqueKeys: indexes.filter((index) => !isComputed(index)).map(keyOf),
+    unique: isComputed(indexed) ? [...columns.keys()] : keyOf(indexed).map(({ at }) => at),
+  };
+};
+
+const readAffinities = (engine: Engine, { name, sql }: StoredObject): readonly string[] => {
+  const isStrict = /\bstrict\b[^)]*$/i.test(sql);
+  return query(engine, typesSql, name).map(([type]) =>
+    isStrict && type === 'ANY' ? 'BLOB' : affinityOf(String(type)),
   );
-  const unique = isComputed ? [...columns.keys()] : indexed.map(([column]) => positionOf(column));
-  return { name, sql, columns, hasHiddenRowid, primaryKey, identity, locator, unique };
 };
 
 /** The parent's column is NULL if it does not exist. */

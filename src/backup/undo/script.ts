@@ -20,21 +20,33 @@ import {
   tableSql,
   tablesIn,
 } from './batches.ts';
-import { type OrphanCheck, orphanChecks } from './orphans.ts';
+import { orphanChecks } from './orphans.ts';
 import type { Schema, Table } from './schema.ts';
-import { isIndexTrigger, triggersOn } from './virtual-tables.ts';
+import { indexTriggersOn, triggersOn } from './virtual-tables.ts';
 
 /** One statement, without its semicolon. The variants let a trial find the rows that fail it. */
-export type Step =
-  | { readonly kind: 'plain'; readonly sql: string }
-  | RowsStep
-  | { readonly kind: 'orphans'; readonly sql: string; readonly check: OrphanCheck };
+export type Step = { readonly kind: 'plain'; readonly sql: string } | RowsStep | GuardStep;
+
+/** It fails if `query` selects the ID of a reversal, which then conflicts for this `reason`. */
+interface GuardStep {
+  readonly kind: 'guard';
+  readonly sql: string;
+  readonly query: string;
+  readonly reason: string;
+}
+
+/** What a script does. */
+export interface UndoPlan {
+  readonly batches: readonly Batch[];
+  /** The names of the tables whose triggers are all off, even those for virtual tables. */
+  readonly unindexed: ReadonlySet<string>;
+}
 
 /** It may violate a constraint. `sqlFor` gives the same statement for a part of its rows. */
 export interface RowsStep {
   readonly kind: 'rows';
   readonly sql: string;
-  readonly range: IdRange;
+  readonly batch: Batch;
   readonly sqlFor: (range: IdRange) => string;
 }
 
@@ -53,7 +65,7 @@ export function* scriptText(steps: Iterable<Step>): Generator<string> {
 
 /** @param engine the database at the end of the archive, whose schema the script expects */
 export function* scriptSteps(
-  batches: readonly Batch[],
+  { batches, unindexed }: UndoPlan,
   schema: Schema,
   engine: Engine,
 ): Generator<Step> {
@@ -61,7 +73,10 @@ export function* scriptSteps(
     batches.filter(({ action }) => actions.includes(action));
   const tables = tablesIn(batches);
   const checks = orphanChecks(batches, schema.foreignKeys);
-  const staysOn = (trigger: StoredObject): boolean => isIndexTrigger(trigger, schema);
+  const indexTriggers = tables.flatMap((table) =>
+    unindexed.has(table.name) ? [] : indexTriggersOn(table, schema),
+  );
+  const staysOn = (trigger: StoredObject): boolean => indexTriggers.includes(trigger);
   // Triggers fire in the order of their creation, so all of a table's are created again, or none.
   const triggers = tables
     .map(({ name }) => triggersOn(name, schema))
@@ -70,19 +85,20 @@ export function* scriptSteps(
 
   yield* plain([createGuardTable, schemaGuard(tables, engine)]);
   yield* plain(fillStatements(batches));
-  yield* plain(having('delete', 'update', 'reinsert').map(valuesGuard));
+  yield* having('delete', 'update', 'reinsert').map(valuesGuard);
   yield* plain(checks.flatMap(({ preparation }) => preparation));
   yield* plain(triggers.filter((trigger) => !staysOn(trigger)).map(dropTrigger));
 
   // Deletes come first, because they free the keys that restored rows need.
   yield* plain(having('reinsert').map(copyUnchangedValues));
-  yield* plain(having('delete', 'reinsert').map(deleteRows));
+  yield* having('delete', 'reinsert').map(deleteRows);
   yield* having('update').map(updateRows);
   yield* having('reinsert').map(insertRows);
   yield* plain(having('insert').filter(mayMoveRowids).map(moveTakenRowids));
   yield* having('insert').map(insertRows);
 
-  for (const check of checks) yield { kind: 'orphans', check, sql: guard('orphan', check.query) };
+  for (const { query, reason } of checks)
+    yield { kind: 'guard', query, reason, sql: guard('orphan', query) };
   yield* plain(triggers.filter(staysOn).map(dropTrigger));
   yield* plain(triggers.map(({ sql }) => scriptStatementOf(sql).replace(/;\n$/, '')));
 }
@@ -129,17 +145,16 @@ const schemaGuard = (tables: readonly Table[], engine: Engine): string => {
 };
 
 /** By itself, SQLite would take 1 for 1.0, and in a NOCASE column 'a' for 'A'. */
-const valuesGuard = (batch: Batch): string => {
+const valuesGuard = (batch: Batch): GuardStep => {
   const { table, compared } = batch;
   const exactly = (values: readonly string[]): string =>
     `(${values.map((value) => `typeof(${value}), +${value} COLLATE BINARY`).join(', ')})`;
-  return guard(
-    'value',
-    `SELECT 1 FROM ${rowsTable} AS s WHERE ${inRange(batch)} AND NOT EXISTS (
+  const query = `SELECT s.id FROM ${rowsTable} AS s WHERE ${inRange(batch)} AND NOT EXISTS (
     SELECT 1 FROM ${tableSql(table)} AS t WHERE ${isItsRow(batch)}
     AND ${exactly(compared.map((at) => `t.${columnSql(table, at)}`))}
-    IS ${exactly(compared.map((at) => `s.now_${at}`))})`,
-  );
+    IS ${exactly(compared.map((at) => `s.now_${at}`))})`;
+  const reason = 'it has changed in an entry that could not be compared';
+  return { kind: 'guard', query, reason, sql: guard('value', query) };
 };
 
 const dropTrigger = ({ name }: StoredObject): string => `DROP TRIGGER main.${quoteName(name)}`;
@@ -153,9 +168,13 @@ const copyUnchangedValues = (batch: Batch): string => {
   (SELECT ${values.join(', ')} FROM ${tableSql(table)} AS t WHERE ${isItsRow(batch)}) WHERE ${inRange(batch)}`;
 };
 
-const deleteRows = (batch: Batch): string =>
-  `DELETE FROM ${tableSql(batch.table)} AS t WHERE (${locatorSql(batch.table, 't').join(', ')}) IN
-  (SELECT ${locatorValues(batch).join(', ')} FROM ${rowsTable} AS s WHERE ${inRange(batch)})`;
+const deleteRows = (batch: Batch): RowsStep =>
+  rowsStep(
+    batch,
+    (range) =>
+      `DELETE FROM ${tableSql(batch.table)} AS t WHERE (${locatorSql(batch.table, 't').join(', ')}) IN
+  (SELECT ${locatorValues(batch).join(', ')} FROM ${rowsTable} AS s WHERE ${inRange(range)})`,
+  );
 
 /**
  * A table's ON CONFLICT clause could replace a newer row. Other tables abort anyway, and there
@@ -163,10 +182,10 @@ const deleteRows = (batch: Batch): string =>
  */
 const orAbort = ({ sql }: Table): string => (/\bconflict\b/i.test(sql) ? ' OR ABORT' : '');
 
-const rowsStep = (range: IdRange, sqlFor: RowsStep['sqlFor']): RowsStep => ({
+const rowsStep = (batch: Batch, sqlFor: RowsStep['sqlFor']): RowsStep => ({
   kind: 'rows',
-  sql: sqlFor(range),
-  range,
+  sql: sqlFor(batch),
+  batch,
   sqlFor,
 });
 

@@ -1,22 +1,21 @@
-// Watches a replay from the first chosen entry on. It collects the changed rows, and refuses the
-// entries whose effect is more than rows of ordinary tables.
-import { writeIn } from '#backup/archive/history.ts';
+// Watches a replay from the first chosen entry on. It collects the changed rows, notes what it
+// cannot follow, and refuses loads and changes of the schema.
 import type { ReplayObserver } from '#backup/sqlite/replayer.ts';
 import { changedBytesMax } from '#db/changes/limits.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import type { KeptWrite } from '#db/writer/session.ts';
 import type { AppliedBatch } from '#db/writer/writer.ts';
 import { invariant } from '#invariant.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { isLoadStep } from '#protocol/load-step.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/types.ts';
-import { splitScript } from '#sql/split-sql.ts';
 import { NetChanges } from './net-changes.ts';
 import { cannotUndo } from './report.ts';
 import { type EntryChanges, RowFinder } from './row-finder.ts';
 import { readSchema, type Schema } from './schema.ts';
-import { findUntrackedWrite } from './virtual-tables.ts';
+import { findUntrackedEffect } from './virtual-tables.ts';
 
 /** One database file. A VACUUM starts another. */
 interface Generation {
@@ -30,6 +29,11 @@ const tooManyRows = `changes more rows than can be compared (${changedBytesMax /
 export class UndoRecorder implements ReplayObserver {
   readonly firstIndex: number;
   readonly changes = new NetChanges();
+  readonly keptWrites: KeptWrite[] = [];
+  /** The chosen entries that wrote to each table whose rows cannot be seen, ascending. */
+  readonly #untrackedWrites = new Map<string, Set<number>>();
+  /** The other entries that are too large. */
+  readonly #uncompared: number[] = [];
   readonly #chosen: ReadonlySet<number>;
   readonly #files: FileSystem;
   #generation: Generation | undefined;
@@ -42,11 +46,25 @@ export class UndoRecorder implements ReplayObserver {
     this.#files = files;
   }
 
+  /** Describes the writes that could not be followed. */
+  get untracked(): readonly string[] {
+    const writes = Array.from(this.#untrackedWrites, ([name, [first, ...others]]) => {
+      const rest = others.length > 0 ? `, nor those of ${others.length} later entries` : '';
+      return `entry ${first} writes to ${name}, which is not an ordinary table; that write is not undone${rest}`;
+    });
+    const large = this.#uncompared.map(
+      (index) => `entry ${index} ${tooManyRows}; only the values that it has left are checked`,
+    );
+    return [...writes, ...large];
+  }
+
   /** @throws CodedError `safety_check` */
   observe(entry: Entry, dataDirectory: string, apply: () => AppliedBatch): AppliedBatch {
     this.#generation ??= this.#open(dataDirectory);
     const generation = this.#generation;
     const { finder, schema } = generation;
+    // An entry that repeats a request runs no command.
+    this.keptWrites.length = 0;
     const batch = apply();
     if (batch.replaced) {
       this[Symbol.dispose]();
@@ -83,17 +101,17 @@ export class UndoRecorder implements ReplayObserver {
     throw cannotUndo(this.firstIndex, `a load has replaced the database since, in entry ${index}`);
   }
 
-  #addChosen(entry: Entry, { rows }: EntryChanges, schema: Schema): void {
-    const texts = new Set(writeIn(entry)?.statements.map(({ sql }) => sql));
-    for (const { text } of texts.values().flatMap(splitScript)) {
-      // The script of an earlier undo creates triggers again as they were.
-      if (schema.triggers.some(({ sql }) => sql === text)) continue;
-      const name = findUntrackedWrite(text, schema);
-      if (name !== undefined)
-        throw cannotUndo(entry.index, `it writes to ${name}, which is not an ordinary table`);
+  #addChosen({ index }: Entry, { rows }: EntryChanges, schema: Schema): void {
+    for (const write of this.keptWrites) {
+      const name = findUntrackedEffect(write, schema);
+      if (name === undefined) continue;
+      // A virtual table that was dropped and created again has the same definition.
+      if (write.parsed.verb === 'DROP')
+        throw cannotUndo(index, `it writes to ${name}, which is not an ordinary table`);
+      this.#untrackedWrites.set(name, (this.#untrackedWrites.get(name) ?? new Set()).add(index));
     }
-    if (rows === undefined) throw cannotUndo(entry.index, `it ${tooManyRows}`);
-    for (const [table, changed] of rows) this.changes.addChosen(entry.index, table, changed);
+    if (rows === undefined) throw cannotUndo(index, `it ${tooManyRows}`);
+    for (const [table, changed] of rows) this.changes.addChosen(index, table, changed);
   }
 
   #addOther({ index }: Entry, { rows, altered }: EntryChanges, schema: Schema): void {
@@ -105,9 +123,11 @@ export class UndoRecorder implements ReplayObserver {
           `entry ${index} has since altered or dropped the table ${name}`,
         );
     }
-    if (rows === undefined)
-      throw cannotUndo(this.firstIndex, `entry ${index} may conflict with it, and ${tooManyRows}`);
-    for (const [table, changed] of rows) this.changes.addOther(index, table, changed, schema);
+    if (rows === undefined) {
+      this.#uncompared.push(index);
+      this.changes.addUncompared(index);
+    }
+    for (const [table, changed] of rows ?? []) this.changes.addOther(index, table, changed, schema);
   }
 }
 

@@ -1,46 +1,81 @@
 // An undo cannot see the rows of a virtual table, such as a full-text index. It leaves them to the
-// triggers that maintain them, and refuses where those would not reverse what was done.
+// triggers that maintain them, and reports where those would not reverse what was done.
 import { type Engine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import type { StoredObject } from '#db/sqlite/schema-objects.ts';
+import type { KeptWrite } from '#db/writer/session.ts';
 import { foldCase, quoteName } from '#sql/names.ts';
+import { isDataChange } from '#sql/statement-class.ts';
 import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 import type { Schema, Table } from './schema.ts';
 
-/** The first table in a text whose changes the row finder does not see, if it writes to one. */
-export const findUntrackedWrite = (sql: string, schema: Schema): string | undefined =>
-  writesIn(sql).find(({ target }) => isUntracked(target, schema))?.target;
+/** The table that a statement may have changed without the row finder seeing it, if any. */
+export const findUntrackedEffect = (
+  { parsed: { text, verb }, outcome: { code, rowsAffected } }: KeptWrite,
+  schema: Schema,
+): string | undefined => {
+  const [name] = untrackedTargets(text, schema);
+  if (name === undefined) return undefined;
+  const definitions = schema.triggers.map(({ sql }) => sql);
+  if (code !== '') {
+    const mayKeepRows =
+      code.startsWith('SQLITE_CONSTRAINT') && [text, ...definitions].some(hasFail);
+    return mayKeepRows ? name : undefined;
+  }
+  // SQLite does not count the rows that are written through a view.
+  if (isDataChange(verb))
+    return rowsAffected > 0 || triggersOn(name, schema).length > 0 ? name : undefined;
+  if (verb === 'DROP') return schema.virtualTables.has(name) ? name : undefined;
+  // The script of an earlier undo creates triggers again as they were.
+  return definitions.includes(text) ? undefined : name;
+};
+
+/** The tables that a text writes to, and whose changes the row finder does not see. */
+export const untrackedTargets = (sql: string, schema: Schema): readonly string[] =>
+  writesIn(sql)
+    .map(({ target }) => target)
+    .filter((target) => isUntracked(target, schema));
 
 /** Whether a trigger only maintains virtual tables. Such a trigger stays on during an undo. */
-export const isIndexTrigger = ({ sql }: StoredObject, { virtualTables }: Schema): boolean => {
+const isIndexTrigger = ({ sql }: StoredObject, { virtualTables }: Schema): boolean => {
   const writes = writesIn(sql);
   return writes.length > 0 && writes.every(({ target }) => virtualTables.has(target));
 };
+
+/** The triggers of a table that only maintain virtual tables. */
+export const indexTriggersOn = ({ name }: Table, schema: Schema): readonly StoredObject[] =>
+  triggersOn(name, schema).filter((trigger) => isIndexTrigger(trigger, schema));
 
 /** The triggers of a table or view, oldest first. */
 export const triggersOn = (name: string, { triggers }: Schema): readonly StoredObject[] =>
   triggers.filter(({ table }) => foldCase(table) === foldCase(name));
 
 /**
- * Why the triggers of a table would not take its virtual tables back, if there is a reason.
+ * Describes the virtual tables that the triggers of a table would not take back.
  *
  * @param changed all tables that the undo changes
  */
-export const findTriggerFault = (
+export const findTriggerFaults = (
   table: Table,
   changed: readonly Table[],
   schema: Schema,
-): string | undefined => {
-  const triggers = triggersOn(table.name, schema).filter(
-    ({ sql }) => findUntrackedWrite(sql, schema) !== undefined,
-  );
-  for (const trigger of triggers) {
-    if (!isIndexTrigger(trigger, schema))
-      return `the trigger ${trigger.name} writes both to a virtual table and to another table`;
+): readonly string[] => {
+  const faults: string[] = [];
+  const triggers: StoredObject[] = [];
+  for (const trigger of triggersOn(table.name, schema)) {
+    const targets = untrackedTargets(trigger.sql, schema);
+    if (targets.length === 0) continue;
+    if (!isIndexTrigger(trigger, schema)) {
+      const reason = `the trigger ${trigger.name} writes both to a virtual table and to another table`;
+      faults.push(describeOutdated(targets, reason));
+      continue;
+    }
+    triggers.push(trigger);
     // The other table may be restored before or after the trigger runs.
     const names = namesAfterFrom(trigger.sql);
     const source = changed.find(({ name }) => name !== table.name && names.has(foldCase(name)));
-    if (source !== undefined)
-      return `the trigger ${trigger.name} fills a virtual table from ${source.name}, which changes too`;
+    if (source === undefined) continue;
+    const reason = `the trigger ${trigger.name} reads ${source.name}, which changes too`;
+    faults.push(describeOutdated(targets, reason));
   }
   const writes = triggers.flatMap(({ sql }) =>
     writesIn(sql).map((write) => ({ ...write, event: eventOf(sql) })),
@@ -48,11 +83,17 @@ export const findTriggerFault = (
   for (const [target, ownWrites] of Map.groupBy(writes, (write) => write.target)) {
     const byEvent = Map.groupBy(ownWrites, ({ event }) => event);
     const removesOn = (event: string) => byEvent.get(event)?.some(({ onlyAdds }) => !onlyAdds);
-    if (!byEvent.has('INSERT') || removesOn('DELETE') !== true || removesOn('UPDATE') === false)
-      return `the triggers of ${table.name} do not both add and remove its rows in ${target}`;
+    if (!byEvent.has('INSERT') || removesOn('DELETE') !== true || removesOn('UPDATE') === false) {
+      const reason = `the triggers of ${table.name} do not both add and remove its rows`;
+      faults.push(describeOutdated([target], reason));
+    }
   }
-  return undefined;
+  return faults;
 };
+
+/** The text for virtual tables that an undo may not take back. */
+export const describeOutdated = (names: readonly string[], reason: string): string =>
+  `${[...new Set(names)].join(', ')} may need a rebuild after the undo: ${reason}`;
 
 /** The full-text indexes that differ from their external content. It reads all of both. */
 export const findStaleIndexes = (engine: Engine, { virtualTables }: Schema): readonly string[] =>
@@ -119,6 +160,10 @@ const targetAfter = (keywords: readonly string[], at: number): number | undefine
   if (keyword !== 'UPDATE' || ['SET', 'OF', 'ON'].includes(next)) return undefined;
   return at + (next === 'OR' ? 3 : 1);
 };
+
+/** With FAIL, a statement keeps the rows that it has written before its error. */
+const hasFail = (sql: string): boolean =>
+  tokensOf(sql).some((token) => keywordOf(sql, token) === 'FAIL');
 
 const eventOf = (sql: string): string | undefined =>
   tokensOf(sql)

@@ -5,20 +5,26 @@ import { planScript } from '#db/load/plan-script.ts';
 import { readScript } from '#db/load/read-script.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { applySettings, readerSettings } from '#db/storage/connection-settings.ts';
+import { invariant } from '#invariant.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { readChunks } from '#io/large-file.ts';
 import { type Batch, batchesOf, countActions, tablesIn } from './batches.ts';
 import { type Conflict, withoutConflicts } from './net-changes.ts';
 import { cannotUndo, listedConflictsMax, type UndoReport } from './report.ts';
-import { readSchema, type Schema } from './schema.ts';
-import { scriptSteps, scriptText } from './script.ts';
+import { readSchema, type Schema, type Table } from './schema.ts';
+import { scriptSteps, scriptText, type UndoPlan } from './script.ts';
 import { type TrialResult, tryScript } from './trial.ts';
 import type { UndoRecorder } from './undo-recorder.ts';
-import { findTriggerFault } from './virtual-tables.ts';
+import {
+  describeOutdated,
+  findTriggerFaults,
+  indexTriggersOn,
+  untrackedTargets,
+} from './virtual-tables.ts';
 
 /** Each trial follows a chain of dependent rows by one link, and runs the whole script. */
-const trialsMax = 100;
+const chainLinksMax = 100;
 const shownCharactersMax = 120;
 const seedBytes = 16;
 
@@ -38,13 +44,10 @@ export const writeScript = (
   using functions = defineDeterministicFunctions(engine);
   functions.startEntry(clock.wallMs(), random.bytes(seedBytes));
   const schema = readSchema(engine);
-  const { batches, conflicts, staleIndexes } = separateConflicts(engine, recorder, schema);
+  const { plan, conflicts, untracked, staleIndexes } = separateConflicts(engine, recorder, schema);
+  const { batches } = plan;
   const scriptPath = `${path}.sql`;
-  const { request } = saveAndPlan(
-    scriptPath,
-    scriptText(scriptSteps(batches, schema, engine)),
-    files,
-  );
+  const { request } = saveAndPlan(scriptPath, scriptText(scriptSteps(plan, schema, engine)), files);
   files.rename(scriptPath, path);
   return {
     tables: tablesIn(batches).map((table) => ({
@@ -53,6 +56,7 @@ export const writeScript = (
     })),
     conflicts: conflicts.slice(0, listedConflictsMax).map(describeConflict),
     conflictCount: conflicts.length,
+    untracked: [...untracked, ...recorder.untracked].slice(0, listedConflictsMax),
     staleIndexes,
     isLongLoad: request === undefined,
   };
@@ -63,28 +67,69 @@ const separateConflicts = (
   { changes, firstIndex }: UndoRecorder,
   schema: Schema,
 ) => {
-  let { reversals, conflicts } = changes.result(schema);
-  for (let trials = 0; trials < trialsMax; trials++) {
-    const batches = batchesOf(reversals);
-    const tables = tablesIn(batches);
-    for (const table of tables) {
-      const fault = findTriggerFault(table, tables, schema);
-      if (fault !== undefined)
-        throw cannotUndo(changes.firstIndexIn(table.name) ?? firstIndex, fault);
-    }
-    const result = tryOrExplain(engine, batches, schema);
-    if (result.kind === 'exact') return { batches, conflicts, staleIndexes: result.staleIndexes };
+  let { reversals, conflicts } = changes.result(schema, engine);
+  /** The errors of the triggers that maintain virtual tables, by the name of their table. */
+  const indexErrors = new Map<string, string>();
+  // Each trial that fails leaves out a row, or turns off the triggers of a table.
+  for (let trials = 1; ; trials++) {
+    const plan = { batches: batchesOf(reversals), unindexed: new Set(indexErrors.keys()) };
+    const result = tryOrExplain(engine, plan, schema);
     if (result.kind === 'inexact') throw cannotUndo(firstIndex, result.reason);
-    reversals = withoutConflicts(reversals, result.conflicts);
-    conflicts = conflicts.concat(result.conflicts);
+    if (result.kind === 'exact') {
+      const untracked = [
+        ...describeVirtualTables(tablesIn(plan.batches), indexErrors, schema),
+        ...result.newlyStale.map((name) =>
+          describeOutdated([name], 'it would differ from its table'),
+        ),
+        ...changes.findUncomparedKeys(reversals, schema),
+      ];
+      return { plan, conflicts, untracked, staleIndexes: result.stillStale };
+    }
+    if (result.kind === 'index-fails') {
+      invariant(!indexErrors.has(result.table.name), 'a trigger that is off does not fail');
+      indexErrors.set(result.table.name, result.message);
+      continue;
+    }
+    const found =
+      trials < chainLinksMax ? result.conflicts : withTheirBatches(result.conflicts, plan.batches);
+    reversals = withoutConflicts(reversals, found);
+    conflicts = conflicts.concat(found);
   }
-  throw cannotUndo(firstIndex, `a conflict leads to a chain of more than ${trialsMax} others`);
 };
 
+/** Cuts a long chain short, by leaving out all rows that change in the same way as its links. */
+const withTheirBatches = (
+  conflicts: readonly Conflict[],
+  batches: readonly Batch[],
+): readonly Conflict[] => {
+  const reasons = new Map(conflicts.map(({ reversal, reason }) => [reversal, reason]));
+  const otherwise = `it may belong to a chain of more than ${chainLinksMax} conflicts`;
+  return batches
+    .filter(({ reversals }) => reversals.some((reversal) => reasons.has(reversal)))
+    .flatMap(({ reversals }) => reversals)
+    .map((reversal) => ({ reversal, reason: reasons.get(reversal) ?? otherwise }));
+};
+
+const describeVirtualTables = (
+  tables: readonly Table[],
+  indexErrors: ReadonlyMap<string, string>,
+  schema: Schema,
+): readonly string[] =>
+  tables.flatMap((table) => {
+    const faults = findTriggerFaults(table, tables, schema);
+    const message = indexErrors.get(table.name);
+    if (message === undefined) return faults;
+    const names = indexTriggersOn(table, schema).flatMap(({ sql }) =>
+      untrackedTargets(sql, schema),
+    );
+    const reason = `the triggers of ${table.name} stay off, because they fail with "${shortened(message)}"`;
+    return [...faults, describeOutdated(names, reason)];
+  });
+
 /** A fault of the machine, such as a full disk, says nothing about the script. */
-const tryOrExplain = (engine: Engine, batches: readonly Batch[], schema: Schema): TrialResult => {
+const tryOrExplain = (engine: Engine, plan: UndoPlan, schema: Schema): TrialResult => {
   try {
-    return tryScript(engine, batches, schema);
+    return tryScript(engine, plan, schema);
   } catch (thrown) {
     const error = sqlErrorFrom(thrown);
     if (error === undefined || /^SQLITE_(?:FULL|IOERR|NOMEM)/.test(error.code)) throw thrown;

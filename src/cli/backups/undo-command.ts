@@ -29,7 +29,7 @@ export const undoCommand = archiveCommand('undo')
   .requiredOption('--output <FILE>', 'the SQL file to write (- for standard output)')
   .option('--force', 'replace that file')
   .option('--except <INDEXES>', 'keep these entries (comma-separated)', addIndexes)
-  .option('--skip-conflicts', 'leave out the rows that conflict with later writes')
+  .option('--skip-conflicts', 'leave out the rows that conflict, and what cannot be tracked')
   .option('--skip-partial', 'leave out the entries that match the filters only in part')
   .addHelpText('after', '\nExample: stockade undo 812 --store backups.json --output undo.sql')
   .action((named, options, command) => {
@@ -48,6 +48,8 @@ export const undoCommand = archiveCommand('undo')
       (job, path) => job.undo({ path, origin, choice }),
       async (result, path) => {
         showResult(result, output === standardOutput ? process.stderr : process.stdout);
+        for (const text of result.replay?.report.untracked ?? [])
+          inform(`${options.skipConflicts ? 'warning' : 'conflict'}: ${text}`);
         const { isLongLoad } = requireUsable(result, options);
         await saveFile(path, output);
         if (isLongLoad) inform(longLoadWarning);
@@ -112,6 +114,11 @@ const requireUsable = (
         hint: 'Undo those writes too, or pass --skip-conflicts and correct these rows yourself.',
       },
     );
+  }
+  if (report.untracked.length > 0 && !skipConflicts) {
+    throw new CodedError('safety_check', 'some writes cannot be tracked; no file was written', {
+      hint: 'Pass --skip-conflicts to undo the rest, and check what these conflicts name yourself.',
+    });
   }
   if (report.tables.length > 0) return report;
   throw new CodedError('not_found', 'there is no row to change; no file was written', {

@@ -9,6 +9,7 @@ import type { TreeMap } from './tree-map.ts';
 import {
   type Cell,
   holdsRows,
+  overflowPages,
   readPayload,
   readTreePage,
   rowidOf,
@@ -35,12 +36,22 @@ interface TouchedRows {
   readonly after: Cells;
 }
 
+/** What need not be compared, and does not count for the limit. */
+interface Selection {
+  /** Selects trees by their root page. */
+  readonly isWanted: (root: number) => boolean;
+  /** True only for a page with the same bytes in both versions, as a failed statement leaves it. */
+  readonly isUnchanged: (pageNumber: number) => boolean;
+}
+
+const everything: Selection = { isWanted: () => true, isUnchanged: () => false };
+
 /** A traversal of the pages that one transaction wrote. */
 class PageWalk {
   readonly #before: PageReader;
   readonly #after: PageReader;
   readonly #map: TreeMap;
-  readonly #isWanted: (root: number) => boolean;
+  readonly #selection: Selection;
   /** Pages that were written, and pages of rows whose overflow pages were. */
   readonly #dirty: Set<number>;
   /** The dirty pages that were overflow pages before. */
@@ -58,17 +69,19 @@ class PageWalk {
   /** Pages with rows that overflow, by number: there may be millions. */
   readonly #overflowing = { after: [] as number[], before: [] as number[] };
   readonly #freed: number[] = [];
+  /** Unchanged pages that were found in only one version of a tree so far. */
+  readonly #unpaired = new Map<string, readonly [root: number, keyof TouchedRows, page: number]>();
 
   constructor(
     versions: PageVersions,
     map: TreeMap,
     writtenPages: WrittenPages,
-    isWanted: (root: number) => boolean,
+    selection: Selection,
   ) {
     this.#before = versions.before;
     this.#after = versions.after;
     this.#map = map;
-    this.#isWanted = isWanted;
+    this.#selection = selection;
     this.#dirty = new Set(writtenPages.keys());
     for (const pageNumber of writtenPages.keys()) this.#touchOwner(pageNumber);
   }
@@ -94,7 +107,32 @@ class PageWalk {
     for (const [pageNumber, root] of this.#detached) {
       if (!this.#attached.has(pageNumber)) this.#removeSubtree(pageNumber, root);
     }
+    for (const [root, side, pageNumber] of this.#unpaired.values()) {
+      if (this.tooLarge) break;
+      const reader = side === 'before' ? this.#before : this.#after;
+      this.#addCells(root, side, readTreePage(reader, pageNumber).cells());
+    }
+    for (const tree of this.touched.values()) this.#countOverflow(tree);
+    this.tooLarge = this.#bytes > changedBytesMax;
     this.#updateMap();
+  }
+
+  /** A large row that has not changed is left out, or its neighbors could never be compared. */
+  #countOverflow({ before, after }: TouchedRows): void {
+    for (const [id, cell] of before) {
+      const next = cell.overflow === 0 ? undefined : after.get(id);
+      if (next === undefined || !sameCell(cell, next) || this.#hasWrittenOverflow(cell)) continue;
+      before.delete(id);
+      after.delete(id);
+    }
+    for (const cell of before.values()) this.#bytes += cell.payloadBytes - cell.local.length;
+    for (const cell of after.values()) this.#bytes += cell.payloadBytes - cell.local.length;
+  }
+
+  #hasWrittenOverflow(cell: Cell): boolean {
+    return overflowPages(this.#before, cell).some(
+      (page) => this.#dirty.has(page) && !this.#selection.isUnchanged(page),
+    );
   }
 
   #visitBefore(pageNumber: number, reachable: (readonly [number: number, root: number])[]): void {
@@ -115,14 +153,25 @@ class PageWalk {
   }
 
   #collectCells(root: number, side: keyof TouchedRows, pageNumber: number, page: TreePage): void {
-    const skipsRows = this.tooLarge || !this.#isWanted(root);
+    const skipsRows = this.tooLarge || !this.#selection.isWanted(root);
     const cells = skipsRows ? page.overflowing() : page.cells();
     if (cells.some(({ overflow }) => overflow !== 0)) this.#overflowing[side].push(pageNumber);
     if (skipsRows || cells.length === 0) return;
+    if (!this.#selection.isUnchanged(pageNumber)) {
+      this.#addCells(root, side, cells);
+      return;
+    }
+    const key = `${root} ${pageNumber}`;
+    if (!this.#unpaired.delete(key)) this.#unpaired.set(key, [root, side, pageNumber]);
+    // The rest of a row may have changed.
+    this.#addCells(root, side, page.overflowing());
+  }
+
+  #addCells(root: number, side: keyof TouchedRows, cells: readonly Cell[]): void {
     const tree = this.touched.get(root) ?? { before: new Map(), after: new Map() };
     this.touched.set(root, tree);
     for (const cell of cells) {
-      this.#bytes += cellBytes + cell.payloadBytes;
+      this.#bytes += cellBytes + cell.local.length;
       if (typeof cell.id === 'string') this.#bytes += cell.id.length;
       tree[side].set(cell.id, cell);
     }
@@ -197,14 +246,12 @@ const sameCell = (a: Cell, b: Cell): boolean =>
 /**
  * The rows that a transaction changed, by root page; undefined if they exceed the memory limit.
  * Updates `map`, which must hold the trees that exist both before and after it.
- *
- * @param isWanted selects trees by their root page. The rows of others do not count for the limit.
  */
 export const changedRows = (
   versions: PageVersions,
   map: TreeMap,
   writtenPages: WrittenPages,
-  isWanted: (root: number) => boolean = () => true,
+  selection = everything,
 ): ReadonlyMap<number, Iterable<RowChange>> | undefined => {
   for (const pageNumber of writtenPages.keys()) {
     if (!map.has(pageNumber) && mayBeOverflow(versions.after.page(pageNumber))) {
@@ -212,7 +259,7 @@ export const changedRows = (
       break;
     }
   }
-  const walk = new PageWalk(versions, map, writtenPages, isWanted);
+  const walk = new PageWalk(versions, map, writtenPages, selection);
   walk.run();
   if (walk.tooLarge) return undefined;
   return new Map([...walk.touched].map(([root, tree]) => [root, changesOf(versions, tree)]));

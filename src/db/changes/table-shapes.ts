@@ -66,7 +66,8 @@ const schemaRows = (reader: PageReader): readonly SchemaRow[] => {
   return rows;
 };
 
-const affinityOf = (type: string): string => {
+/** The affinity of a declared type, in upper case. */
+export const affinityOf = (type: string): string => {
   const upper = type.replaceAll(/[a-z]+/g, (part) => part.toUpperCase());
   if (upper.includes('INT')) return 'INTEGER';
   if (/CHAR|CLOB|TEXT/.test(upper)) return 'TEXT';

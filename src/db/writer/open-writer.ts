@@ -63,6 +63,7 @@ import { createIdempotencyTables } from './idempotency.ts';
 import { Leader } from './leader.ts';
 import { Marker } from './marker.ts';
 import { eraseChanges, findRemnants } from './remnants.ts';
+import type { KeptWrite } from './session.ts';
 import { StateMachine } from './state-machine.ts';
 import type { AppliedBatch, Writer } from './writer.ts';
 
@@ -80,6 +81,8 @@ export interface WriterOptions {
   readonly foreignKeys?: boolean | undefined;
   /** The entries come from a store, not from the cluster's log, and may be forged. */
   readonly isRestoring?: boolean;
+  /** For an undo. The writer keeps the writes of the last command that it ran in this list. */
+  readonly keptWrites?: KeptWrite[] | undefined;
   /** Enables change capture. */
   readonly changes?: CaptureSettings;
   /** Creates the background checkpointer. Without one, writes wait for every checkpoint. */
@@ -171,6 +174,7 @@ const openGeneration = (
     epoch,
     limits,
     effects: options,
+    keptWrites: options.keptWrites,
     oneByOne: options.changes !== undefined,
     nowMs: () => options.clock.monotonicMs(),
   });

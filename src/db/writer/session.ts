@@ -40,6 +40,12 @@ export interface SessionOptions {
   readonly failures: Failures;
 }
 
+/** A statement that is not a read, and that no rollback has undone. It may have failed. */
+export interface KeptWrite {
+  readonly parsed: ParsedStatement;
+  readonly outcome: StatementOutcome;
+}
+
 /** What the statements of a request or a step did. */
 export interface SessionResult {
   /**
@@ -128,12 +134,20 @@ export class Session {
   readonly #isInteractive: boolean;
   readonly #savepoints: SavepointStack;
   readonly #keyChecker: KeyChecker;
+  readonly #keptWrites: KeptWrite[] | undefined;
   #returnsRows = false;
   #schemaChanged = false;
   #schemaTouched = false;
 
-  /** Starts within the writer's open transaction. */
-  constructor(runner: StatementRunner, transactions: TransactionControl, options: SessionOptions) {
+  /** Starts within the writer's open transaction. It empties `keptWrites`, and lists its own. */
+  constructor(
+    runner: StatementRunner,
+    transactions: TransactionControl,
+    options: SessionOptions,
+    keptWrites?: KeptWrite[],
+  ) {
+    this.#keptWrites = keptWrites;
+    keptWrites?.splice(0);
     this.#runner = runner;
     this.#transactions = transactions;
     this.#options = options;
@@ -355,6 +369,7 @@ export class Session {
     const version = mayChangeNothing(parsed) ? runner.schemaVersion() : undefined;
     let outcome = runner.run(single, render);
     if (!this.#transactions.open) return outcome;
+    this.#keptWrites?.push({ parsed, outcome });
     const error = outcome.code === '' ? this.#keyChecker.findRebuildError(checks) : undefined;
     if (error !== undefined) {
       // As after RAISE(ROLLBACK), the entry records the failure for the other nodes.
@@ -449,7 +464,9 @@ export class Session {
   #saveState(): () => void {
     const schemaChanged = this.#schemaChanged;
     const { dropped } = this.#keyChecker;
+    const writeCount = this.#keptWrites?.length ?? 0;
     return () => {
+      this.#keptWrites?.splice(writeCount);
       this.#schemaChanged = schemaChanged;
       this.#keyChecker.dropped = dropped;
       this.#runner.afterRollback(this.#schemaTouched);

@@ -48,6 +48,7 @@ import { IdempotencyStore, storedOutcomeOf } from './idempotency.ts';
 import { type ParsedCommand, parseCommand } from './parsed-command.ts';
 import {
   type Failures,
+  type KeptWrite,
   noResults,
   Session,
   type SessionOptions,
@@ -71,6 +72,8 @@ export interface StateMachineOptions {
   readonly oneByOne: boolean;
   /** A monotonic clock, milliseconds. */
   readonly nowMs: () => number;
+  /** See `WriterOptions`. */
+  readonly keptWrites?: KeptWrite[] | undefined;
 }
 
 /** Where an entry is in the log. */
@@ -246,7 +249,7 @@ export class StateMachine {
     }
     this.options.functions.startEntry(options.timeMs, options.seed);
     runner.rows.startEntry();
-    return new Session(runner, this.transactions, options);
+    return new Session(runner, this.transactions, options, this.options.keptWrites);
   }
 
   /** Ends a session, remembers its outcome for retries, and makes it the next entry. */

@@ -135,3 +135,24 @@ export const fullTextIndexOf = (table: string, rowid = 'id'): string => {
 /** A table `n(i)` of the numbers from 1, for the statement that follows. */
 export const withNumbers = (count: number): string =>
   `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ${count})`;
+
+/** A schema with a cascade, a hidden rowid, an ordinary trigger and a full-text index. */
+export const shop = `CREATE TABLE customer(id INTEGER PRIMARY KEY,
+    email TEXT COLLATE NOCASE UNIQUE ON CONFLICT REPLACE, name TEXT COLLATE NOCASE);
+  CREATE TABLE orders(id INTEGER PRIMARY KEY AUTOINCREMENT,
+    customer REFERENCES customer ON DELETE CASCADE, cents, body, edits DEFAULT 0);
+  CREATE TABLE tag(name TEXT PRIMARY KEY, v);
+  CREATE TRIGGER stamp AFTER UPDATE OF cents ON orders BEGIN
+    UPDATE orders SET edits = edits + 1 WHERE id = new.id; END;
+  ${fullTextIndexOf('orders')};
+  INSERT INTO customer VALUES (1, 'a', 'ada'), (2, 'b', 'bob');
+  INSERT INTO tag VALUES ('x', 1), ('y', 2);
+  INSERT INTO orders(customer, cents, body) VALUES (1, 10, 'tea'), (1, 20, 'jam'), (2, 30, 'oil')`;
+
+const guide = readFileSync(new URL('../../../docs/guides/undo.md', import.meta.url), 'utf8');
+
+/** The blocks of code in a section of the guide. */
+export const examplesIn = (title: string): readonly string[] => {
+  const section = guide.split(/^## /m).find((text) => text.startsWith(`${title}\n`)) ?? '';
+  return Array.from(section.matchAll(/^```\w+\n(.*?)^```/gms), ([, code = '']) => code);
+};

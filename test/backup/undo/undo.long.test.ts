@@ -8,19 +8,7 @@ import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { refusal } from '#test/backup/support.ts';
 import { interactiveOf, requestOf } from '#test/db/support.ts';
 import { stockade } from '#test/e2e/support/cluster.ts';
-import { fullTextIndexOf, Incident, loadKinds, withNumbers } from './support.ts';
-
-const shop = `CREATE TABLE customer(id INTEGER PRIMARY KEY,
-    email TEXT COLLATE NOCASE UNIQUE ON CONFLICT REPLACE, name TEXT COLLATE NOCASE);
-  CREATE TABLE orders(id INTEGER PRIMARY KEY AUTOINCREMENT,
-    customer REFERENCES customer ON DELETE CASCADE, cents, body, edits DEFAULT 0);
-  CREATE TABLE tag(name TEXT PRIMARY KEY, v);
-  CREATE TRIGGER stamp AFTER UPDATE OF cents ON orders BEGIN
-    UPDATE orders SET edits = edits + 1 WHERE id = new.id; END;
-  ${fullTextIndexOf('orders')};
-  INSERT INTO customer VALUES (1, 'a', 'ada'), (2, 'b', 'bob');
-  INSERT INTO tag VALUES ('x', 1), ('y', 2);
-  INSERT INTO orders(customer, cents, body) VALUES (1, 10, 'tea'), (1, 20, 'jam'), (2, 30, 'oil')`;
+import { Incident, loadKinds, shop, withNumbers } from './support.ts';
 
 const hostileName = '"t\n""; DROP TABLE tag; --"';
 
@@ -84,8 +72,8 @@ for (const { name, setup = 'SELECT 1', thief, app = 'SELECT 1' } of reversible) 
       const incident = await Incident.open(t, shop, setup);
       incident.writeAs('thief', thief);
       incident.writeAs('app', app);
-      const { script, conflicts } = await incident.undo();
-      assert.deepEqual(conflicts, []);
+      const { script, conflicts, untracked } = await incident.undo();
+      assert.deepEqual([conflicts, untracked], [[], []]);
       assert.equal(await incident.apply(script, kind), '');
       assert.notEqual(await incident.apply(script, kind), '', 'a script applies only once');
       assert.deepEqual(incident.state(), expected.state());
@@ -250,31 +238,7 @@ const irreversible: readonly { setup?: string; thief: string; app?: string; reas
   { thief: 'DROP TABLE tag', reason: /changes the schema/ },
   { thief: 'DROP TRIGGER stamp', reason: /changes the schema/ },
   { thief: 'PRAGMA user_version = 7', reason: /changes the schema/ },
-  { thief: 'UPDATE sqlite_sequence SET seq = 99', reason: /writes to sqlite_sequence/ },
-  { thief: "INSERT INTO main.'FT'(ft) VALUES ('delete-all')", reason: /writes to ft/ },
   { setup: search, thief: `DROP TABLE search; ${search}`, reason: /writes to search/ },
-  {
-    setup: `${search}; CREATE VIEW v AS SELECT 1 AS a;
-      CREATE TRIGGER v INSTEAD OF INSERT ON v BEGIN INSERT INTO search VALUES (new.a); END`,
-    thief: 'INSERT INTO v VALUES (1)',
-    reason: /writes to v/,
-  },
-  {
-    setup: `${search}; CREATE TRIGGER mixed AFTER DELETE ON tag BEGIN DELETE FROM search; DELETE FROM customer; END`,
-    thief: 'DELETE FROM tag',
-    reason: /trigger mixed writes both/,
-  },
-  {
-    setup: 'DROP TRIGGER ft_delete',
-    thief: "INSERT INTO orders(body) VALUES ('spam')",
-    reason: /do not both add and remove/,
-  },
-  {
-    setup: 'DROP TRIGGER ft_update',
-    thief: "UPDATE orders SET body = 'spam'",
-    app: "INSERT INTO ft(ft) VALUES ('rebuild')",
-    reason: /index ft would be out of date/,
-  },
   {
     thief: 'UPDATE tag SET v = 0',
     app: 'ALTER TABLE tag RENAME v TO w',

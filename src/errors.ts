@@ -42,7 +42,8 @@ export const errorDescriptions = {
   disk_full: 'The disk has too little free space.',
   storage_failed: 'The disk or the database reported an error.',
   data_directory_in_use: 'Another server holds this data directory.',
-  data_directory_foreign: 'The directory belongs to another program or node.',
+  data_directory_foreign:
+    'The directory belongs to another program or node, or holds a symbolic link.',
   format_too_new: 'A later release of Stockade wrote this data.',
   audit_damaged: 'The audit log was modified.',
   store_failed: 'The backup store is unreachable or refused the request.',

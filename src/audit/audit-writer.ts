@@ -251,7 +251,10 @@ class ChainWriter {
 
   #create(): OpenFile {
     const { path, files } = this.#options;
-    if (files.status(dirname(path)) === undefined) files.createDirectory(dirname(path));
+    if (files.status(dirname(path)) === undefined) {
+      files.createDirectory(dirname(path));
+      files.syncDirectory(dirname(dirname(path)));
+    }
     if (this.#head.sequence === 0) this.#head = this.#lastRotatedHead() ?? emptyHead;
     const file = files.create(path);
     files.syncDirectory(dirname(path));

@@ -15,6 +15,7 @@ import {
   isDiskFull,
   privateDirectoryMode,
   removeAll,
+  syncDirectoryTree,
   systemErrorCode,
 } from '#io/file-system.ts';
 import { isProcessAlive, readProcFile, statFieldsOf } from '#io/proc.ts';
@@ -48,6 +49,7 @@ export const createDirectoryAtomically = <Result>(
       try {
         hideFromGit(temporary, { files, random });
         const populated = populate(temporary);
+        syncDirectoryTree(temporary, files);
         files.rename(temporary, root);
         return populated;
       } catch (error) {

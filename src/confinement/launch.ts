@@ -2,7 +2,7 @@
 import { mkdtempSync, rm } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { createDirectories, removeLeftover, systemFiles } from '#io/file-system.ts';
+import { clearDirectory, createDirectories, systemFiles } from '#io/file-system.ts';
 import { type Plan, planVariable, type Support } from './plan.ts';
 import { landlockVersions } from './restrict.ts';
 import type { Rights } from './rights.ts';
@@ -35,12 +35,7 @@ const tryTo = <Result>(create: () => Result): Result | undefined => {
   }
 };
 
-const createDirectory = (path: string): void =>
-  tryTo(() => {
-    if (systemFiles.status(path) !== undefined) return;
-    createDirectories(path, systemFiles);
-    systemFiles.syncDirectory(join(path, '..'));
-  });
+const createDirectory = (path: string): void => tryTo(() => createDirectories(path, systemFiles));
 
 const createTemporary = ({ temporary }: Rights): string | undefined => {
   if (temporary === undefined) return undefined;
@@ -54,10 +49,7 @@ const createTemporary = ({ temporary }: Rights): string | undefined => {
 
 /** Removes what killed processes have left in the `parent` of their temporary directories. */
 export const removeTemporaryDirectories = (parent: string, warn: (message: string) => void): void =>
-  tryTo(() => {
-    for (const name of systemFiles.list(parent))
-      removeLeftover(join(parent, name), systemFiles, warn);
-  });
+  tryTo(() => clearDirectory(parent, systemFiles, warn));
 
 const planFor = (
   rights: Rights,

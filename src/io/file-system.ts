@@ -37,7 +37,8 @@ export const privateDirectoryMode = 0o700;
 
 /** File metadata. */
 export interface FileStatus {
-  readonly kind: 'file' | 'directory' | 'other';
+  /** `link` is a symbolic link. */
+  readonly kind: 'file' | 'directory' | 'link' | 'other';
   readonly bytes: number;
   /** The permission bits, 0 to 0o7777. */
   readonly mode: number;
@@ -89,7 +90,7 @@ export interface FileSystem {
   open(path: string, access: 'read' | 'read-through-link' | 'write'): OpenFile;
   /** Creates a file and opens it for reading and writing. EEXIST if the path exists. */
   create(path: string, mode?: number): OpenFile;
-  /** Creates a directory, but not its parents. EEXIST if the path exists. */
+  /** Creates a directory, but not its parents. EEXIST if the path exists. Not durable by itself. */
   createDirectory(path: string, mode?: number): void;
   /** Like lstat. Returns undefined if the path does not exist. */
   status(path: string): FileStatus | undefined;
@@ -137,9 +138,15 @@ export const systemErrorText = (error: Error): string => {
 const noFollow = constants.O_NOFOLLOW;
 const directoryOnly = constants.O_DIRECTORY;
 
+const kindOf = (stats: Stats): FileStatus['kind'] => {
+  if (stats.isFile()) return 'file';
+  if (stats.isDirectory()) return 'directory';
+  return stats.isSymbolicLink() ? 'link' : 'other';
+};
+
 /** Converts Node's metadata. */
 export const statusFrom = (stats: Stats): FileStatus => ({
-  kind: stats.isFile() ? 'file' : stats.isDirectory() ? 'directory' : 'other',
+  kind: kindOf(stats),
   bytes: stats.size,
   mode: stats.mode & 0o7777,
   owner: stats.uid,
@@ -292,11 +299,20 @@ export const openAppend = (path: string): AppendFile => {
   return { descriptor, close: () => closeSync(descriptor) };
 };
 
-/** Creates a directory and its missing parents, with mode 0700. */
+/** Durably creates a directory and its missing parents, with mode 0700. */
 export const createDirectories = (directory: string, files: FileSystem): void => {
   if (files.status(directory) !== undefined) return;
   createDirectories(dirname(directory), files);
   files.createDirectory(directory);
+  files.syncDirectory(dirname(directory));
+};
+
+/** Makes the entries of a directory durable, and those of all directories below it. */
+export const syncDirectoryTree = (directory: string, files: FileSystem): void => {
+  for (const path of files.list(directory).map((name) => join(directory, name))) {
+    if (files.status(path)?.kind === 'directory') syncDirectoryTree(path, files);
+  }
+  files.syncDirectory(directory);
 };
 
 /** Removes `path` recursively, if it exists, without following symbolic links. */
@@ -331,6 +347,21 @@ export const removeLeftover = (
     if (!unremovableCodes.includes(code)) throw error;
     warn(`${path} cannot be removed (${code}); stop the node and remove it with rm -rf`);
   }
+};
+
+/**
+ * Durably removes the contents of a directory, as {@link removeLeftover} does. Does nothing if
+ * `path` is missing or a symbolic link.
+ */
+export const clearDirectory = (
+  path: string,
+  files: FileSystem,
+  warn?: (message: string) => void,
+): void => {
+  if (files.status(path)?.kind !== 'directory') return;
+  const names = files.list(path);
+  for (const name of names) removeLeftover(join(path, name), files, warn);
+  if (names.length > 0) files.syncDirectory(path);
 };
 
 /** Whether `path` is a regular file with no other name: no link, pipe or device. */

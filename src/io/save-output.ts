@@ -24,8 +24,8 @@ export const checkOutput = (file: string, { mayReplace = true } = {}): void => {
   const path = resolve(file);
   const kind = file.endsWith('/') ? 'directory' : kindOf(path);
   // A rename would replace the link or device itself, and send nothing to where it leads.
-  if (kind === 'other' || kind === 'directory') {
-    const what = kind === 'other' ? 'a link, pipe or device' : 'a directory';
+  if (kind !== undefined && kind !== 'file') {
+    const what = kind === 'directory' ? 'a directory' : 'a link, pipe or device';
     throw new CodedError('usage', `${file} is ${what}, not a regular file`, {
       hint: 'Name a regular file, or - for standard output. Nothing was changed.',
     });

@@ -20,6 +20,7 @@ import { missingProtectionsHint } from '#confinement/protections.ts';
 import { readersSpillDirectory } from '#confinement/rights.ts';
 import { maybeCreateIdentity } from '#data-directory/create-identity.ts';
 import { bootstrapFileName, type DirectoryIdentity } from '#data-directory/identity-file.ts';
+import { refuseLinkedDirectories } from '#data-directory/linked-directories.ts';
 import {
   peersFilePath,
   readIdentity,
@@ -127,6 +128,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   await waitForValidityPeriod(config, effects, log);
   if (config.cluster.bootstrapExpect > 0) maybeCreateIdentity(config, effects);
   const identity = readIdentity(config.node.data, config.node.name, files);
+  refuseLinkedDirectories(config.node.data, files);
   if (freeReserveForStart(files, config.node.data)) {
     log.error('the disk is full: the reserve was freed for this start');
   }

@@ -2,8 +2,9 @@
 // the node releases it or dies. Unlike a backup it keeps its priority: it restores redundancy.
 
 import { type CreatedSnapshot, createSnapshot } from '#db/snapshot/create-snapshot.ts';
-import { clearDirectory, snapshotsDirectory } from '#db/storage/generations.ts';
+import { snapshotsDirectory } from '#db/storage/generations.ts';
 import { systemEffects } from '#io/effects.ts';
+import { clearDirectory } from '#io/file-system.ts';
 import { type ChunkRange, readRange, serveJob } from '#ipc/job.ts';
 
 /** The data directory to copy. With `checks`, the copy's pages are verified. */

@@ -54,7 +54,7 @@ test('create fails if the path exists, even as a symbolic link', (context) => {
   assert.throws(() => systemFiles.create(link), hasCode('EEXIST'));
   assert.throws(() => systemFiles.createDirectory(link), hasCode('EEXIST'));
   assert.throws(() => systemFiles.open(link, 'read'), hasCode('ELOOP'));
-  assert.equal(systemFiles.status(link)?.kind, 'other');
+  assert.equal(systemFiles.status(link)?.kind, 'link');
   assert.equal(systemFiles.status(join(directory, 'nothing')), undefined);
 });
 

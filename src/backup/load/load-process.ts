@@ -2,9 +2,9 @@
 
 import { decompressIfGzip } from '#backup/fetch-backup.ts';
 import { rightsOf } from '#confinement/rights.ts';
-import { clearDirectory, uploadsDirectory } from '#db/storage/generations.ts';
+import { uploadsDirectory } from '#db/storage/generations.ts';
 import { CodedError, toCodedError } from '#errors.ts';
-import { systemErrorCode, systemFiles } from '#io/file-system.ts';
+import { clearDirectory, systemErrorCode, systemFiles } from '#io/file-system.ts';
 import { watchProgress } from '#io/progress.ts';
 import { crashOf } from '#ipc/crash.ts';
 import { startJob } from '#ipc/job.ts';

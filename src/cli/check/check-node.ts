@@ -9,6 +9,7 @@ import { describeMissing, missingProtectionsHint } from '#confinement/protection
 import { readConfigurations } from '#data-directory/configuration-file.ts';
 import { plannedIdentity } from '#data-directory/create-identity.ts';
 import { type DirectoryIdentity, identityFileName } from '#data-directory/identity-file.ts';
+import { refuseLinkedDirectories } from '#data-directory/linked-directories.ts';
 import { hasSegments, requireLog } from '#data-directory/lost-log.ts';
 import { readIdentity, readPrivateText } from '#data-directory/node-files.ts';
 import { openHttpsMaterial, openPeerMaterial } from '#data-directory/tls-material.ts';
@@ -143,6 +144,7 @@ const checkDataDirectory = (
     });
   }
   const identity = readIdentity(data, name, files);
+  refuseLinkedDirectories(data, files);
   for (const directory of ['raft', 'db']) {
     const path = join(data, directory);
     const status = files.status(path);

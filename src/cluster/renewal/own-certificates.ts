@@ -212,5 +212,6 @@ export const finishInstallation = (paths: CertificatePaths, files: FileSystem): 
     const publicKey = createPublicKey(readPublicText(key, files));
     if (parseCertificateBlocks(pending)[0]?.publicKey.equals(publicKey) !== true) continue;
     files.rename(pendingPathOf(certificate), certificate);
+    files.syncDirectory(dirname(certificate));
   }
 };

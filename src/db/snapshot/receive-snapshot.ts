@@ -8,14 +8,13 @@ import { pipeline } from 'node:stream/promises';
 import { constants, createZstdDecompress } from 'node:zlib';
 import {
   claimPath,
-  clearDirectory,
   databaseName,
   ensureEmptyDirectory,
   incomingDirectory,
   snapshotGeneration,
 } from '#db/storage/generations.ts';
 import { CodedError } from '#errors.ts';
-import type { FileSystem, OpenFile } from '#io/file-system.ts';
+import { clearDirectory, type FileSystem, type OpenFile } from '#io/file-system.ts';
 import { dropFile, readChunks, withPeriodicSync } from '#io/large-file.ts';
 import { type CheckedSnapshot, checkSnapshot, invalidSnapshotError } from './check-snapshot.ts';
 import { chunkBytes, requireDiskSpace, type SnapshotOffer, windowLogMax } from './snapshot-file.ts';

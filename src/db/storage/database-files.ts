@@ -22,10 +22,18 @@ const currentBytesMax = 64;
 /** The parent directory of all generations. */
 export const generationsDirectory = (dataDirectory: string): string => join(dataDirectory, 'db');
 
+/** For a link that was made while the node runs. @throws CodedError `data_directory_foreign` */
+export const refuseLink = (path: string, files: FileSystem): void => {
+  if (files.status(path)?.kind !== 'link') return;
+  throw new CodedError('data_directory_foreign', `${path} is a symbolic link`, {
+    hint: 'Replace it with a directory. To use another disk, mount it on the data directory.',
+  });
+};
+
 /**
  * Creates a private directory if it is missing.
  *
- * @throws CodedError `file_permissions`
+ * @throws CodedError `file_permissions`, or `data_directory_foreign` for a symbolic link
  */
 export const ensureDirectory = (path: string, files: FileSystem): void => {
   const status = files.status(path);
@@ -33,6 +41,7 @@ export const ensureDirectory = (path: string, files: FileSystem): void => {
     files.createDirectory(path);
     files.syncDirectory(dirname(path));
   } else {
+    refuseLink(path, files);
     requirePrivate(path, status);
   }
 };

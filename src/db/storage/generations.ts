@@ -6,6 +6,7 @@ import { basename, dirname, join } from 'node:path';
 import { rejoinAdvice } from '#db/sqlite/damage.ts';
 import { CodedError } from '#errors.ts';
 import {
+  clearDirectory,
   type FileSystem,
   isDiskFull,
   isOrdinaryFile,
@@ -21,6 +22,7 @@ import {
   fileBytes,
   generationsDirectory,
   readCurrent,
+  refuseLink,
   syncFile,
   writeCurrent,
 } from './database-files.ts';
@@ -62,14 +64,6 @@ export const workingDirectories = (dataDirectory: string): readonly string[] =>
   [snapshotsDirectory, incomingDirectory, loadingDirectory, uploadsDirectory, backupsDirectory].map(
     (directoryIn) => directoryIn(dataDirectory),
   );
-
-/** Removes the contents of a directory, if it exists. */
-export const clearDirectory = (path: string, files: FileSystem): void => {
-  if (files.status(path) === undefined) return;
-  const names = files.list(path);
-  for (const name of names) removeLeftover(join(path, name), files);
-  if (names.length > 0) files.syncDirectory(path);
-};
 
 /** Creates a directory, or clears an existing one. */
 export const ensureEmptyDirectory = (path: string, files: FileSystem): void => {
@@ -201,6 +195,7 @@ export const removeLeftovers = (
     ensureDirectory(backupsDirectory(dataDirectory), files);
   }
   const directory = generationsDirectory(dataDirectory);
+  refuseLink(directory, files);
   const current = readCurrent(directory, files);
   const unused = files
     .list(directory)
@@ -265,6 +260,8 @@ export const keepDiverged = (dataDirectory: string, files: FileSystem): void => 
     if (hasGeneration(dataDirectory, old, files) && freeBytes >= freeShareMin * totalBytes) {
       removeAll(divergedPath, files);
       files.rename(join(directory, old), divergedPath);
+      files.syncDirectory(dataDirectory);
+      files.syncDirectory(directory);
     }
     removeDurably(keepPath(dataDirectory), files);
   } catch (thrown) {

@@ -7,6 +7,7 @@ import {
   readConfigurations,
 } from '#data-directory/configuration-file.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
+import { refuseLinkedDirectories } from '#data-directory/linked-directories.ts';
 import { requireLog } from '#data-directory/lost-log.ts';
 import { readDirectoryIdentity } from '#data-directory/node-files.ts';
 import { acquireDataLock } from '#db/storage/data-lock.ts';
@@ -136,6 +137,7 @@ export const openStoppedNode = async <Writer extends StoppedWriter>(
   open: OpenDatabase<Writer>,
 ): Promise<StoppedNode<Writer>> => {
   const identity = readDirectoryIdentity(directory, effects.files);
+  refuseLinkedDirectories(directory, effects.files);
   await using onFailure = new AsyncDisposableStack();
   const lock = acquireDataLock('node', directory, effects.files);
   onFailure.defer(() => lock.release());

@@ -149,7 +149,12 @@ export const sections = {
     ),
   },
   http: {
-    listen: required(address('Where the HTTPS API listens.'), '127.0.0.1:4001'),
+    listen: required(
+      address(
+        'Where the HTTPS API listens. The host [::] means all addresses, and 0.0.0.0 all of IPv4.',
+      ),
+      '127.0.0.1:4001',
+    ),
     advertise: address(
       'API address advertised to clients and other nodes. Defaults to http.listen.',
     ),

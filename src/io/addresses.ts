@@ -43,6 +43,19 @@ export const inRanges = (address: string, ranges: readonly AddressRange[]): bool
   );
 };
 
+/** The listen host for all addresses, IPv6 and IPv4. `0.0.0.0` is IPv4 only. */
+export const allAddresses = '::';
+
+/**
+ * The `host` to bind. Without one, Node.js binds `::` for both families, or `0.0.0.0` if the
+ * machine has no IPv6.
+ */
+export const bindHostOf = (host: string): string | undefined =>
+  host === allAddresses ? undefined : host;
+
+/** A socket that listens for both families reports `192.0.2.1` as `::ffff:192.0.2.1`. */
+export const unmapped = (address: string): string => address.replace(/^::ffff:(?=\d+\.)/, '');
+
 /** The key for per-client limits: an IPv4 address, or the /64 of an IPv6 address. */
 export const sourceOf = (address: string): string => {
   const parsed = address.includes(':') ? parseAddress(address) : undefined;

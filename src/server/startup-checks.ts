@@ -6,6 +6,7 @@ import { setTimeout } from 'node:timers/promises';
 import type { NodeConfig } from '#config/config.ts';
 import { readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
+import { allAddresses } from '#io/addresses.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
 import { isOpenToGroup } from '#io/private-path.ts';
@@ -144,8 +145,10 @@ export const verifyPeerPort = async (
   log: Logger,
 ): Promise<void> => {
   const { probes } = peers;
+  const { host } = config.peer.listen;
   const options = {
-    host: config.peer.listen.host,
+    // A machine without IPv6 cannot connect to `::`.
+    host: host === allAddresses ? '127.0.0.1' : host,
     port: peers.transport.port,
     cluster: identity.cluster,
     self: identity.name,

@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { createServer as createSecureServer, type TLSSocket, type TlsOptions } from 'node:tls';
+import { bindHostOf, unmapped } from '#io/addresses.ts';
 import { HandshakeQueue, nodePortSizes, type OnRefused } from '#tls/handshake-queue.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import { listenError } from './peer-address.ts';
@@ -38,7 +39,7 @@ export interface NodePort {
 
 /** A TCP socket remembers its address after closing; the TLS socket above it does not. */
 const endpointOf = ({ remoteAddress, remotePort }: Socket): string =>
-  `${remoteAddress ?? 'unknown'}:${remotePort ?? 0}`;
+  `${unmapped(remoteAddress ?? 'unknown')}:${remotePort ?? 0}`;
 
 /** @throws CodedError `address_in_use`, `config_invalid` */
 export const openNodePort = async (options: NodePortOptions): Promise<NodePort> => {
@@ -65,7 +66,8 @@ export const openNodePort = async (options: NodePortOptions): Promise<NodePort> 
     onRefused: (socket, reason, cause, code) =>
       options.onRefused(endpointOf(socket), reason, cause, code),
   });
-  const server = createServer((socket) => queue.accept(socket)).listen({ host, port, backlog });
+  const server = createServer((socket) => queue.accept(socket));
+  server.listen({ host: bindHostOf(host), port, backlog });
   await once(server, 'listening').catch((cause: NodeJS.ErrnoException) => {
     throw listenError(setting, `${host}:${port}`, cause.code ?? cause.message);
   });

@@ -42,6 +42,12 @@ export const resolveHostPort = async (text: string): Promise<readonly HostPort[]
   return (await resolveHost(address.host)).map((host) => ({ host, port: address.port }));
 };
 
+/** The first IPv4 and IPv6 addresses of `host:port`. A network may carry only one family. */
+export const resolveEachFamily = async (text: string): Promise<readonly HostPort[]> => {
+  const addresses = await resolveHostPort(text);
+  return [4, 6].flatMap((family) => addresses.find(({ host }) => isIP(host) === family) ?? []);
+};
+
 /** Why the address in `setting` cannot be listened on. `reason` is the system's error code. */
 export const listenError = (setting: string, address: string, reason: string): CodedError =>
   reason === 'EADDRINUSE'

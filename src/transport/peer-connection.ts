@@ -3,6 +3,7 @@
 
 import type { TLSSocket } from 'node:tls';
 import { invariant } from '#invariant.ts';
+import { unmapped } from '#io/addresses.ts';
 import { frameBytesMax, helloBytesMax } from '#limits.ts';
 import type { Message } from '#raft/message.ts';
 import { type AuthenticatedNode, isNodeTrusted } from '#tls/peer-identity.ts';
@@ -126,7 +127,7 @@ export class PeerConnection {
     this.#kind = dialedFor;
     this.#socket = socket;
     this.#owner = owner;
-    this.remoteAddress = `${socket.remoteAddress}:${socket.remotePort}`;
+    this.remoteAddress = `${unmapped(socket.remoteAddress ?? 'unknown')}:${socket.remotePort}`;
     this.openedMs = owner.options.monotonicMs();
     this.ownSerial = socket.getX509Certificate()?.serialNumber;
     socket.setNoDelay(true);

@@ -20,7 +20,7 @@ import { followLink, systemFiles } from '#io/file-system.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { publicKeyPinOf } from '#tls/certificate.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
-import { type HostPort, resolveHostPort } from '#transport/peer-address.ts';
+import { type HostPort, resolveEachFamily } from '#transport/peer-address.ts';
 import { fingerprintOf } from './confirmation.ts';
 import {
   completeJoiningDirectory,
@@ -112,9 +112,10 @@ const readToken = async (
 /** The default for `--advertise`: the local address of a connection to the cluster. */
 const detectOwnAddress = async (token: JoinToken): Promise<string> => {
   for (const address of token.addresses) {
-    const [hostPort] = await resolveHostPort(address);
-    const localAddress = hostPort && (await localAddressTowards(hostPort));
-    if (localAddress !== undefined) return localAddress;
+    for (const hostPort of await resolveEachFamily(address)) {
+      const localAddress = await localAddressTowards(hostPort);
+      if (localAddress !== undefined) return localAddress;
+    }
   }
   throw new CodedError(
     'unreachable',

@@ -10,6 +10,7 @@ import {
   requireDistinctAddresses,
 } from '#config/own-addresses.ts';
 import { CodedError } from '#errors.ts';
+import { allAddresses } from '#io/addresses.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
 import { parseHostPort } from '#transport/peer-address.ts';
 
@@ -25,12 +26,10 @@ export interface NodeAddresses {
   readonly httpsHosts: readonly string[];
 }
 
-const allInterfaces = '0.0.0.0';
-
-/** A host name may resolve to any local address, so it listens on all of them. */
+/** A host name may resolve to any local address, IPv6 or IPv4, so it listens on all of them. */
 const listenHostOf = (host: string): string => {
   if (host === 'localhost') return '127.0.0.1';
-  return isIP(host) === 0 ? allInterfaces : host;
+  return isIP(host) === 0 ? allAddresses : host;
 };
 
 /**

@@ -4,6 +4,7 @@ import { createServer, isIPv6 } from 'node:net';
 import { join } from 'node:path';
 import { adminName } from '#cli/initial-files.ts';
 import { type Address, isWildcardAddress } from '#config/own-addresses.ts';
+import { bindHostOf } from '#io/addresses.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import type { SupervisedNode } from './supervise.ts';
 
@@ -103,5 +104,5 @@ export const tryListen = ({ host, port }: Address): Promise<string | undefined> 
   new Promise((resolve) => {
     const server = createServer();
     server.once('error', (error) => resolve(systemErrorCode(error) ?? error.message));
-    server.listen({ host, port }, () => server.close(() => resolve(undefined)));
+    server.listen({ host: bindHostOf(host), port }, () => server.close(() => resolve(undefined)));
   });

@@ -11,7 +11,7 @@ import { joinDialOptions, joinFetchOptions } from '#tls/tls-options.ts';
 import { isPinnedAuthority } from '#tls/unverified-certificate.ts';
 import { exchangeFrames } from '#transport/frame-exchange.ts';
 import { frameOf } from '#transport/frame-link.ts';
-import { type HostPort, resolveHostPort } from '#transport/peer-address.ts';
+import { type HostPort, resolveEachFamily } from '#transport/peer-address.ts';
 import { deriveGrantKey } from './grant-key.ts';
 import {
   bindingBytes,
@@ -53,10 +53,13 @@ export interface JoinResult {
 export const joinCluster = async (joiningNode: JoiningNode): Promise<JoinResult> => {
   const failures: string[] = [];
   for (const address of joiningNode.token.addresses) {
-    const [endpoint] = await resolveHostPort(address);
-    const ca = endpoint && (await fetchAuthority(endpoint, joiningNode.token, address));
-    if (typeof ca !== 'object') failures.push(`${address}: ${ca ?? 'host not found'}`);
-    else if (endpoint !== undefined) return requestJoin(endpoint, ca.pem, joiningNode);
+    const endpoints = await resolveEachFamily(address);
+    if (endpoints.length === 0) failures.push(`${address}: host not found`);
+    for (const endpoint of endpoints) {
+      const ca = await fetchAuthority(endpoint, joiningNode.token, address);
+      if (typeof ca === 'object') return requestJoin(endpoint, ca.pem, joiningNode);
+      failures.push(`${address}: ${ca}`);
+    }
   }
   throw new CodedError('unreachable', `cannot reach a join listener at ${failures.join('; ')}`, {
     hint: 'The listener is open only while `stockade admit` or `stockade init --admit` is running. Check that, and the firewall.',

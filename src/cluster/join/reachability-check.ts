@@ -6,8 +6,9 @@ import { hash } from 'node:crypto';
 import { createServer, connect as dial, type Socket } from 'node:net';
 import { probeBytes, reachabilityTimeoutMs } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
+import { bindHostOf } from '#io/addresses.ts';
 import { pauseTolerantTimeout } from '#io/timers.ts';
-import { type HostPort, resolveHostPort } from '#transport/peer-address.ts';
+import { type HostPort, resolveEachFamily } from '#transport/peer-address.ts';
 
 /** When a join is repeated, every member may already be dialing with two connections. */
 const connectionsMax = 128;
@@ -60,7 +61,7 @@ export const serveProbe = (
         ),
       );
     });
-    server.listen({ host, port }, () => {
+    server.listen({ host: bindHostOf(host), port }, () => {
       resolve({
         close: () =>
           new Promise((done) => {
@@ -100,9 +101,9 @@ export const requireReachable = async (
   address: string,
   probe: Uint8Array,
 ): Promise<void> => {
-  const [endpoint] = await resolveHostPort(address);
-  const response = endpoint === undefined ? 'host not found' : await fetchProbeResponse(endpoint);
-  if (typeof response !== 'string' && response.equals(probeResponse(probe))) return;
+  const responses = await Promise.all((await resolveEachFamily(address)).map(fetchProbeResponse));
+  if (responses.some((one) => typeof one !== 'string' && one.equals(probeResponse(probe)))) return;
+  const [response = 'host not found'] = responses;
   const reason = typeof response === 'string' ? response : 'another service is listening there';
   throw new CodedError('unreachable', `${name} is not reachable at ${address}: ${reason}`, {
     hint: 'Set --advertise to a host that other nodes can reach, and open the peer port in the firewall.',

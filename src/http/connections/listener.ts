@@ -16,7 +16,13 @@ import {
 } from '#http/limits.ts';
 import { rejectConnection } from '#http/plugins/errors.ts';
 import { invariant } from '#invariant.ts';
-import { type AddressRange, inRanges, parseAddressRange, sourceOf } from '#io/addresses.ts';
+import {
+  type AddressRange,
+  inRanges,
+  parseAddressRange,
+  sourceOf,
+  unmapped,
+} from '#io/addresses.ts';
 import { headerBytesMax, headersMax, headersTimeoutMs, keepAliveTimeoutMs } from '#limits.ts';
 import { containServerErrors, describeContainedError } from '#tls/contain-errors.ts';
 import type { FirstBytes } from '#tls/handshake-lane.ts';
@@ -81,7 +87,7 @@ export class Listener {
     this.server = server;
     containServerErrors(server, (socket, error) => {
       options.onHandshakeFailed(
-        socket.remoteAddress ?? '',
+        unmapped(socket.remoteAddress ?? ''),
         describeContainedError(error),
         'internal_error',
       );
@@ -171,7 +177,7 @@ export class Listener {
       socket.destroy();
       return;
     }
-    const connection = this.#options.connections.add(socket, socket.remoteAddress);
+    const connection = this.#options.connections.add(socket, unmapped(socket.remoteAddress));
     this.#pending.set(socket, connection);
     socket.once('close', () => this.#pending.delete(socket));
     const isProxy = inRanges(connection.address, this.#proxies);

@@ -5,6 +5,7 @@ import { getSystemErrorName } from 'node:util';
 import { formatAddress } from '#config/config.ts';
 import type { Address } from '#config/own-addresses.ts';
 import { CodedError } from '#errors.ts';
+import { bindHostOf } from '#io/addresses.ts';
 import { listenError } from '#transport/peer-address.ts';
 
 interface BoundHandle {
@@ -15,7 +16,7 @@ interface BoundHandle {
 
 /** The function with which Node's cluster module binds a socket without listening. */
 type CreateHandle = (
-  address: string,
+  address: string | undefined,
   port: number,
   addressType: 4 | 6,
   descriptor: number,
@@ -44,7 +45,7 @@ export const bindAddress = (address: Address): ListeningHandle => {
     throw new CodedError('internal', 'this version of Node.js cannot hand over a listening port');
   }
   const host = address.host === 'localhost' ? '127.0.0.1' : address.host;
-  const handle = create(host, address.port, net.isIPv6(host) ? 6 : 4, -1, 0);
+  const handle = create(bindHostOf(host), address.port, net.isIPv6(host) ? 6 : 4, -1, 0);
   if (typeof handle === 'number') throw bindError(address, handle);
   // With an unbound handle, a child would listen on a random port on all addresses.
   const deferredError = handle.getsockname({});

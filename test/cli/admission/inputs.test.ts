@@ -32,7 +32,7 @@ test('an IP address listens on itself, a host name on all addresses, and both ar
   assert.deepEqual(address.peerListen, { host: '::1', port: 4002 });
   assert.equal(address.peerAddress, '[::1]:4002');
   const name = nodeAddresses('n1.lan', 4001, 4002);
-  assert.deepEqual(name.httpListen, { host: '0.0.0.0', port: 4001 });
+  assert.deepEqual(name.httpListen, { host: '::', port: 4001 });
   assert.equal(name.httpAddress, 'n1.lan:4001');
   assert.deepEqual(name.httpsHosts, ['n1.lan', '127.0.0.1', 'localhost']);
   for (const invalid of ['n1.lan:4002', 'https://n1', '', 'n 1']) {

@@ -47,14 +47,18 @@ export const lenientRules: AuthFileRules = {
 export const parseAuthFile = (
   text: string,
   rules: AuthFileRules,
+  /** The file that the text came from, for errors. */
+  path?: string,
 ): ReadonlyMap<string, FileUser> => {
+  const invalidFile = (reason: string): CodedError =>
+    invalidAuthFile(path === undefined ? reason : `${path}: ${reason}`);
   const file = parseJsonFile(authFileSchema, text, invalidFile);
   const users = new Map<string, FileUser>();
   const tokenIds = new Set<string>();
   let keySigners = 0;
   for (const [index, entry] of file.value.entries()) {
-    const refusal: Refusal = (reason, ...path) =>
-      invalidFile(`line ${file.lineOf(index, ...path)}: ${reason}`);
+    const refusal: Refusal = (reason, ...keys) =>
+      invalidFile(`line ${file.lineOf(index, ...keys)}: ${reason}`);
     const user = { ...userFrom(entry, rules, refusal), line: file.lineOf(index) };
     if (users.has(user.name)) throw refusal(`the user ${user.name} is listed twice`);
     users.set(user.name, user);
@@ -72,9 +76,9 @@ export const parseAuthFile = (
   );
 };
 
-const invalidFile = (reason: string): CodedError =>
+const invalidAuthFile = (reason: string): CodedError =>
   new CodedError('auth_file_invalid', reason, {
-    hint: 'Correct the auth file; until then the previous users apply. Validate it with `stockade user check`.',
+    hint: 'Correct the auth file, and validate it with `stockade user check`. A running node keeps its previous users until then.',
   });
 
 const hasAdministrator = (users: Iterable<FileUser>): boolean => {

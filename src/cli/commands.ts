@@ -1,6 +1,7 @@
-// All commands of `stockade`, in the order in which help shows them.
+// All commands of `stockade`, and the groups in which help shows them.
 
 import { Command, type CommandUnknownOpts } from '@commander-js/extra-typings';
+import { invariant } from '#invariant.ts';
 import { admitCommand } from './admission/admit-command.ts';
 import { initCommand } from './admission/init-command.ts';
 import { joinCommand } from './admission/join-command.ts';
@@ -40,7 +41,7 @@ for (const command of [
   userCommand.addCommand(command);
 }
 
-export const commands: readonly CommandUnknownOpts[] = [
+const ungrouped: readonly CommandUnknownOpts[] = [
   upCommand,
   initCommand,
   admitCommand,
@@ -65,3 +66,21 @@ export const commands: readonly CommandUnknownOpts[] = [
   ...maintenanceCommands,
   topCommand,
 ];
+
+const helpGroups: Readonly<Record<string, readonly string[]>> = {
+  'Everyday commands:': ['up', 'shell', 'status', 'nodes', 'check', 'user'],
+  'Slow or stuck requests:': ['queries', 'kill', 'top'],
+  'Backups and mistakes:': ['backup', 'dump', 'restore', 'backups', 'history', 'undo'],
+  'Setting up a cluster:': ['init', 'admit', 'join', 'run', 'ready', 'import'],
+  'Members and repairs:': ['transfer', 'promote', 'remove', 'recover', 'snapshot', 'reap'],
+  'Security:': ['deny', 'renew', 'rotate-ca', 'trust-ca', 'audit', 'purge'],
+};
+
+/** In the order of help. */
+export const commands: readonly CommandUnknownOpts[] = Object.entries(helpGroups).flatMap(
+  ([heading, names]) =>
+    names.flatMap(
+      (name) => ungrouped.find((command) => command.name() === name)?.helpGroup(heading) ?? [],
+    ),
+);
+invariant(commands.length === ungrouped.length, 'every command has a help group');

@@ -1,5 +1,6 @@
 // Replicated maintenance commands. Their format number distinguishes them from commands (1) and
 // load steps (3) in the log. See docs/internals/formats/command.md.
+import type { Command } from './command.ts';
 import { MaintenanceSchema } from './generated/command_pb.js';
 import { decodeProto, encodeProto, formatOf } from './protobuf.ts';
 
@@ -11,8 +12,13 @@ export const maintenanceKinds: readonly MaintenanceKind[] = ['vacuum', 'optimize
 
 const maintenanceFormat = 5;
 
-export const encodeMaintenance = (kind: MaintenanceKind): Buffer =>
+/** Who asked for the maintenance. It has no effect on how that is applied. */
+type Sender = Pick<Command, 'user' | 'requestId' | 'credentialId' | 'clientAddress'>;
+
+/** @param sender absent for the cluster's own maintenance */
+export const encodeMaintenance = (kind: MaintenanceKind, sender?: Sender): Buffer =>
   encodeProto(MaintenanceSchema, {
+    ...sender,
     format: maintenanceFormat,
     kind: maintenanceKinds.indexOf(kind) + 1,
   });
@@ -23,3 +29,10 @@ export const isMaintenance = (input: Uint8Array): boolean => formatOf(input) ===
 /** Undefined for a kind that this version does not know. */
 export const decodeMaintenance = (input: Uint8Array): MaintenanceKind | undefined =>
   maintenanceKinds[decodeProto(MaintenanceSchema, input).kind - 1];
+
+/** The user and the request ID are empty if the entry names no sender. */
+export const decodeMaintenanceSender = (input: Uint8Array): Sender => {
+  const message = decodeProto(MaintenanceSchema, input);
+  const { user = '', requestId = '', credentialId, clientAddress } = message;
+  return { user, requestId, credentialId, clientAddress };
+};

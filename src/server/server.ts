@@ -143,7 +143,11 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   const material = (): PeerMaterial => peerFiles.current();
   refuseAuthorityKeys(config, files);
   // Validate the auth file now: a node that cannot serve must not win an election first.
-  parseAuthFile(readPrivateText(config.auth.file, files), authFileRulesOf(config));
+  parseAuthFile(
+    readPrivateText(config.auth.file, files),
+    authFileRulesOf(config),
+    config.auth.file,
+  );
   // The writer changes the database as it opens it, which is before the log is opened.
   refuseNewerLog(files, join(config.node.data, 'raft'));
 

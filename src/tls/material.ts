@@ -37,7 +37,9 @@ export const loadPeerMaterial = (
     key: readFile(paths.key),
     ca: readFile(paths.ca),
   };
-  checkPeerMaterial(material, expected, nowMs);
+  namingFiles([paths.certificate, paths.key, paths.ca], () =>
+    checkPeerMaterial(material, expected, nowMs),
+  );
   return material;
 };
 
@@ -55,8 +57,21 @@ export const loadHttpsMaterial = (
     key: readFile(paths.key),
     clientCa: paths.clientCa === undefined ? undefined : readFile(paths.clientCa),
   };
-  checkHttpsMaterial(material, nowMs);
+  namingFiles([paths.certificate, paths.key, paths.clientCa], () =>
+    checkHttpsMaterial(material, nowMs),
+  );
   return material;
+};
+
+/** Names all the files, because many faults lie between two of them. */
+const namingFiles = (paths: readonly (string | undefined)[], check: () => void): void => {
+  try {
+    check();
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    const list = paths.filter((path) => path !== undefined).join(', ');
+    throw new CodedError(error.code, `${error.message} (files: ${list})`, error.details);
+  }
 };
 
 /** This node's identity according to its configuration and data directory. */

@@ -80,6 +80,15 @@ test('an option is not taken for the missing value of the option before it', () 
   assert.deepEqual([status, stderr.split('\n')[0]], [2, 'stockade: --data requires a value']);
 });
 
+test('help groups the commands, with the everyday ones first', () => {
+  const help = run('--help').stdout;
+  const headings = help.match(/^\w.*:$/gm) ?? [];
+  assert.deepEqual(headings.slice(0, 2), ['Options:', 'Everyday commands:']);
+  assert.doesNotMatch(help, /^Commands:/m);
+  assert.match(help, /^Everyday commands:\n +up .*\n +shell .*\n +status /m);
+  for (const command of commands) assert.match(help, new RegExp(`^  ${command.name()}  `, 'm'));
+});
+
 test('help and version are available in their common spellings', () => {
   const help = run('status', '--help').stdout;
   assert.match(help, /^show the status of the local node/m);

@@ -153,6 +153,7 @@ test('loading reads and validates the configured files', () => {
   assert.deepEqual(loadPeerMaterial(paths, readFile, n2, Date.now()), peer);
   assert.throws(() => loadPeerMaterial({ ...paths, key: 'c' }, readFile, n2, Date.now()), {
     code: 'certificate_invalid',
+    message: 'the key of the peer certificate cannot be read (files: c, c, a)',
   });
   const https = { certificate: 'c', key: 'k', clientCa: 'a' };
   assert.deepEqual(loadHttpsMaterial(https, readFile, Date.now()), {
@@ -162,6 +163,7 @@ test('loading reads and validates the configured files', () => {
   });
   assert.throws(() => loadHttpsMaterial({ ...https, clientCa: 'c' }, readFile, Date.now()), {
     code: 'certificate_invalid',
+    message: /\(files: c, k, c\)$/,
   });
 });
 

@@ -2,7 +2,11 @@
 import type { Command, Value, WriteOrigin } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { decodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
-import { decodeMaintenance, isMaintenance } from '#protocol/maintenance-codec.ts';
+import {
+  decodeMaintenance,
+  decodeMaintenanceSender,
+  isMaintenance,
+} from '#protocol/maintenance-codec.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/types.ts';
 import { quoteString } from '#sql/names.ts';
@@ -23,6 +27,8 @@ export interface ArchivedWrite {
   readonly user: string;
   readonly requestId: string;
   readonly statements: readonly ArchivedStatement[];
+  /** A VACUUM, or the cluster's ANALYZE. Neither changes a row. */
+  readonly isMaintenance?: true;
 }
 
 /** Undefined if the entry is not a write. @throws CodedError `bad_request` if it is malformed */
@@ -33,8 +39,9 @@ export const writeIn = ({ index, kind, data }: Entry): ArchivedWrite | undefined
     { sql, positional: [], named: [], credentialId, clientAddress },
   ];
   if (isMaintenance(bytes)) {
-    const statements = only(decodeMaintenance(bytes) === 'vacuum' ? 'VACUUM' : 'ANALYZE');
-    return { index, timeMs, user: '', requestId: '', statements };
+    const { user, requestId, ...origin } = decodeMaintenanceSender(bytes);
+    const statements = only(decodeMaintenance(bytes) === 'vacuum' ? 'VACUUM' : 'ANALYZE', origin);
+    return { index, timeMs, user, requestId, statements, isMaintenance: true };
   }
   if (isLoadStep(bytes)) {
     const step = decodeLoadStep(bytes);

@@ -12,12 +12,14 @@ const chunkBytes = 1024 * 1024;
 const partSuffix = '.part';
 
 const directoryHint = 'Create the directory, owned by the user that the server runs as.';
+const accessHint = `Check that the directory's mode and mount allow writing. ${writeAccessHint}`;
+const diskHint = 'Check the disk or mount that holds the directory.';
 const objectHint = 'Check that the file was not deleted, and that this user may read it.';
 
 /** The file is another user's, or its blocks are unreadable. */
 const refusals = /^(?:EACCES|EPERM|EIO)$/;
 
-const storeError = (path: string, cause: unknown, hint = directoryHint): CodedError => {
+const storeError = (path: string, cause: unknown, hint: string): CodedError => {
   const message = `${path} cannot be used: ${messageOf(cause)}`;
   if (isDiskFull(cause)) {
     return new CodedError('disk_full', message, { hint: 'Free some disk space.', cause });
@@ -47,13 +49,12 @@ const copyInto = (
 export const openDirectoryStore = (directory: string, files: FileSystem): BackupStore => {
   const inDirectory = <Value>(work: () => Value): Value => {
     try {
-      if (files.status(followLink(directory))?.kind !== 'directory')
-        throw new Error('no such directory');
-      return work();
+      if (files.status(followLink(directory))?.kind === 'directory') return work();
     } catch (error) {
-      const isReadOnly = systemErrorCode(error) === 'EROFS';
-      throw storeError(directory, error, isReadOnly ? writeAccessHint : directoryHint);
+      const isDenied = ['EROFS', 'EACCES', 'EPERM'].includes(systemErrorCode(error) ?? '');
+      throw storeError(directory, error, isDenied ? accessHint : diskHint);
     }
+    throw storeError(directory, new Error('no such directory'), directoryHint);
   };
   const removeIfExists = (path: string): void => {
     if (files.status(path) !== undefined) files.remove(path);

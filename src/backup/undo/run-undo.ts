@@ -82,8 +82,8 @@ const chooseWrites = async (
   const [whole, partial] = [new Set<number>(), new Set<number>()];
   for await (const { write, segment } of readWrites([...segments], options)) {
     const { index, user, statements } = write;
-    // A period does not choose the cluster's own maintenance, which has no user.
-    const isCandidate = named.size > 0 ? named.has(index) : user !== '';
+    // A filter chooses neither a VACUUM nor the cluster's own writes, which have no user.
+    const isCandidate = named.size > 0 ? named.has(index) : user !== '' && !write.isMaintenance;
     if (!isCandidate || except.has(index) || filter.select(write).length === 0) continue;
     if (!reachable.has(segment)) {
       const place = `timeline ${segment.timeline} of cluster ${segment.cluster}`;

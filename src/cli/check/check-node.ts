@@ -201,7 +201,7 @@ export const checkNode = async (options: CheckOptions): Promise<CheckReport> => 
     : 'passwords as bcrypt hashes';
   const auth = runCheck(
     'auth file',
-    () => parseAuthFile(readPrivateText(config.auth.file, files), rules),
+    () => parseAuthFile(readPrivateText(config.auth.file, files), rules, config.auth.file),
     (users) => `${users.size} users, ${passwords}; the file is private`,
   );
   const expiries = [

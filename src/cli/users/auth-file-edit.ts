@@ -66,7 +66,7 @@ export const parseUsers = (text: string): readonly UserEntry[] =>
 /** The users of a file. @throws CodedError `auth_file_invalid`, `file_permissions`, `usage` */
 export const readUsers = (path: string): readonly UserEntry[] => {
   const text = readAuthFile(path);
-  parseAuthFile(text, lenientRules);
+  parseAuthFile(text, lenientRules, path);
   return parseUsers(text);
 };
 
@@ -85,7 +85,7 @@ export const editUsers = (
 ): void => {
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
     const before = readAuthFile(path);
-    parseAuthFile(before, lenientRules);
+    parseAuthFile(before, lenientRules, path);
     const after = formatUsers(change(parseUsers(before)));
     if (readAuthFile(path) !== before) continue;
     // Replacing a link would leave the old users in the file that a node may read.

@@ -64,7 +64,7 @@ const applyCommand = userCommand('apply')
   .action(async (source, options) => {
     const text = readPublicText(source, systemEffects.files);
     const { rules = { ...lenientRules, plaintextPasswords: false } } = resolveAuthFile(options);
-    const { size } = parseAuthFile(text, rules);
+    const { size } = parseAuthFile(text, rules, source);
     const store = await openUserStore(options);
     await store.replace(parseUsers(text));
     process.stderr.write(`${store.name} now has the ${size} users of ${source}\n`);

@@ -85,7 +85,8 @@ const check = userCommand('check')
   .addHelpText('after', '\nExample: stockade user check --config /var/lib/stockade/node/node.yaml')
   .action((options) => {
     const { path, rules = defaultRules } = resolveAuthFile(options);
-    const users = [...parseAuthFile(readPrivateText(path, systemEffects.files), rules).values()];
+    const text = readPrivateText(path, systemEffects.files);
+    const users = [...parseAuthFile(text, rules, path).values()];
     for (const warning of users.flatMap((user) => warningsFor(user, Date.now()))) {
       process.stderr.write(`${warning}\n`);
     }

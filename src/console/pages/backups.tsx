@@ -50,9 +50,14 @@ const newestFigure = (backups: ClusterBackups, note: string) =>
     note,
   ] as const;
 
-const failureFigure = (backups: ClusterBackups) => {
+/** `last_failure` covers only scheduled backups. The store, the archive and drills have alarms. */
+const failureFigure = (backups: ClusterBackups, alarms: ClusterOverview['alarms']) => {
   const title = 'Last failure';
-  if (!backups?.last_failure) return [title, 'None', 'Since the voters started'] as const;
+  if (alarms.length > 0) {
+    return [title, 'Ongoing', [...new Set(alarms.map(({ name }) => name))].join(', ')] as const;
+  }
+  if (!backups?.last_failure)
+    return [title, 'None', 'No backup has failed since the voters started'] as const;
   const { node, error, at } = backups.last_failure;
   return [title, <Time key="failure" time={at} />, `${node}: ${error}`] as const;
 };
@@ -69,7 +74,8 @@ export const BackupsPage = () => {
   );
   const [status, overview] = value ?? [];
   const { backups, archive } = status ?? {};
-  const { backups: ofCluster = null, alarms = [] } = overview ?? {};
+  const ofCluster = overview?.backups ?? null;
+  const alarms = overview?.alarms.filter(({ name }) => alarmPattern.test(name)) ?? [];
   return (
     <Page
       title="Backups"
@@ -84,18 +90,16 @@ export const BackupsPage = () => {
       <Notice>{error}</Notice>
       {status === undefined && error === undefined && <Spinner />}
       {overview && <Unanswered {...overview} />}
-      {alarms
-        .filter(({ name }) => alarmPattern.test(name))
-        .map(({ node, name, message }) => (
-          <Notice key={`${node} ${name}`}>
-            {node}: {message}
-          </Notice>
-        ))}
+      {alarms.map(({ node, name, message }) => (
+        <Notice key={`${node} ${name}`}>
+          {node}: {message}
+        </Notice>
+      ))}
       {backups === undefined && ofCluster && (
         <Figures
           figures={[
             newestFigure(ofCluster, 'This node has no schedule of its own'),
-            failureFigure(ofCluster),
+            failureFigure(ofCluster, alarms),
           ]}
         />
       )}
@@ -121,7 +125,7 @@ export const BackupsPage = () => {
               ),
               lagFigure(archive),
               drillFigure(backups),
-              failureFigure(ofCluster),
+              failureFigure(ofCluster, alarms),
             ]}
           />
           <Card title="Restorable ranges" note="any moment within them can be restored">

@@ -1,12 +1,14 @@
 // Stores change events in a separate database of bounded size, dropping the oldest first. Only the
 // writer writes to it. See docs/internals/formats/changes.md.
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import {
   type Engine,
   type EngineStatement,
   noBindings,
   openEngine,
+  sqlErrorFrom,
 } from '#db/sqlite/connection.ts';
+import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import { ensureDirectory, fileBytes, syncFile } from '#db/storage/database-files.ts';
 import type { WalPosition } from '#db/storage/wal-tail.ts';
 import { resyncWal } from '#db/storage/write-ahead-log.ts';
@@ -37,14 +39,29 @@ export interface StoredPosition extends WalPosition {
 export const changeStorePath = (dataDirectory: string): string =>
   join(dataDirectory, 'changes', 'changes.sqlite');
 
+/** Omits SQLite's code, by which the node would take its database for the damaged one. */
+const namingDamage = <Result>(path: string, work: () => Result): Result => {
+  try {
+    return work();
+  } catch (thrown) {
+    const error = sqlErrorFrom(thrown);
+    if (error === undefined || !indicatesCorruption(`(${error.code})`)) throw thrown;
+    throw new CodedError('storage_failed', `${path} is damaged: ${error.message}`, {
+      hint: `It holds only captured changes. Stop the node, remove ${dirname(path)}, and start it again. Consumers that still need those changes from this node get a gap.`,
+    });
+  }
+};
+
 /** Deletes all events, which the next writer reports as a gap. The store must be closed. */
 export const clearChanges = (dataDirectory: string, files: FileSystem): void => {
   const path = changeStorePath(dataDirectory);
   if (fileBytes(path, files) === 0) return;
-  using engine = openEngine(path, { readonly: false, busyTimeoutMs: 5000 });
-  engine.execute(`PRAGMA synchronous = FULL; BEGIN IMMEDIATE; ${createTablesSql} DELETE FROM events;
+  namingDamage(path, () => {
+    using engine = openEngine(path, { readonly: false, busyTimeoutMs: 5000 });
+    engine.execute(`PRAGMA synchronous = FULL; BEGIN IMMEDIATE; ${createTablesSql} DELETE FROM events;
       UPDATE position SET generation = '', stored_index = dropped_index,
         bytes = 0; COMMIT`);
+  });
 };
 
 /** `events` has a rowid: without one, an event of 1 KiB would take an overflow page of 4 KiB. */
@@ -100,7 +117,7 @@ export class ChangeStore {
   /**
    * Opens or creates the store. A new stream starts after entry `appliedIndex`.
    *
-   * @throws CodedError `format_too_new`
+   * @throws CodedError `format_too_new`, or `storage_failed` if the file is damaged
    */
   static open(
     dataDirectory: string,
@@ -112,6 +129,15 @@ export class ChangeStore {
     ensureDirectory(join(dataDirectory, 'changes'), files);
     if (files.status(path) === undefined) files.create(path).close();
     resyncWal(`${path}-wal`, files);
+    return namingDamage(path, () => ChangeStore.#openFile(path, appliedIndex, bytesMax, files));
+  }
+
+  static #openFile(
+    path: string,
+    appliedIndex: number,
+    bytesMax: number,
+    files: FileSystem,
+  ): ChangeStore {
     const engine = openEngine(path, { readonly: false, busyTimeoutMs: 5000 });
     try {
       engine.execute('PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL');

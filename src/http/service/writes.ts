@@ -71,11 +71,12 @@ export const write = async (
 /** VACUUM replaces the database file, so it is an entry of its own, after the request's. */
 const vacuum = async (
   backend: Backend,
-  { user, requestId }: Caller,
+  caller: Caller,
   result: DataResult,
 ): Promise<DataResult> => {
+  const { user, requestId } = caller;
   const reply = await backend.propose({
-    command: encodeMaintenance('vacuum'),
+    command: encodeMaintenance('vacuum', { user, requestId, ...originOf(caller) }),
     render: renderBits.wanted,
     user,
     requestId,

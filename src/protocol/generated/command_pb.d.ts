@@ -65,6 +65,10 @@ export declare const CommandSchema: Schema<Command>;
 export interface Maintenance {
   format: number;
   kind: number;
+  user?: string;
+  requestId?: string;
+  credentialId?: string;
+  clientAddress?: string;
 }
 
 export declare const MaintenanceSchema: Schema<Maintenance>;

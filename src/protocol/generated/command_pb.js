@@ -228,6 +228,28 @@ const descriptor = {
        }
       },
       "Maintenance": {
+       "oneofs": {
+        "_user": {
+         "oneof": [
+          "user"
+         ]
+        },
+        "_requestId": {
+         "oneof": [
+          "requestId"
+         ]
+        },
+        "_credentialId": {
+         "oneof": [
+          "credentialId"
+         ]
+        },
+        "_clientAddress": {
+         "oneof": [
+          "clientAddress"
+         ]
+        }
+       },
        "fields": {
         "format": {
          "type": "uint32",
@@ -236,6 +258,37 @@ const descriptor = {
         "kind": {
          "type": "Kind",
          "id": 2
+        },
+        "user": {
+         "type": "string",
+         "id": 3,
+         "options": {
+          "proto3_optional": true
+         }
+        },
+        "requestId": {
+         "type": "string",
+         "id": 4,
+         "protoName": "request_id",
+         "options": {
+          "proto3_optional": true
+         }
+        },
+        "credentialId": {
+         "type": "string",
+         "id": 5,
+         "protoName": "credential_id",
+         "options": {
+          "proto3_optional": true
+         }
+        },
+        "clientAddress": {
+         "type": "string",
+         "id": 6,
+         "protoName": "client_address",
+         "options": {
+          "proto3_optional": true
+         }
         }
        },
        "nested": {

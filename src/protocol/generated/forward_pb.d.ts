@@ -115,4 +115,8 @@ export interface Command {
 export interface Maintenance {
   format: number;
   kind: number;
+  user?: string;
+  requestId?: string;
+  credentialId?: string;
+  clientAddress?: string;
 }

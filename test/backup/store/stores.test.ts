@@ -329,8 +329,23 @@ test('a directory store writes private files atomically and requires an existing
   const missing = openDirectoryStore(join(directory, 'none'), systemFiles);
   await assert.rejects(
     missing.put('x', fileOf(content)),
-    codedError('store_failed', /no such directory/),
+    codedError('store_failed', /no such directory Create the directory/),
   );
+});
+
+test('a directory store that exists but cannot be written is not called missing', async (t) => {
+  for (const [code, hint] of [
+    ['EACCES', /EACCES Check that the directory's mode and mount allow writing/],
+    ['EPERM', /EPERM Check that the directory's mode/],
+    ['EROFS', /EROFS Check that the directory's mode.*ReadWritePaths/],
+    ['EIO', /EIO Check the disk/],
+  ] as const) {
+    const create = (): never => {
+      throw Object.assign(new Error(code), { code });
+    };
+    const store = openDirectoryStore(temporaryDirectory(t), { ...systemFiles, create });
+    await assert.rejects(store.put('x', fileOf(Buffer.of(1))), codedError('store_failed', hint));
+  }
 });
 
 test('a store file must be private and valid, and use TLS except on loopback', (t) => {

@@ -179,6 +179,13 @@ test('a script fails if a table, a trigger or a foreign key has changed since', 
   }
 });
 
+test('a filter does not choose the VACUUM of a user', async (t) => {
+  const incident = await Incident.open(t, shop);
+  incident.execute(encodeMaintenance('vacuum', { user: 'thief', requestId: 'r' }));
+  incident.writeAs('thief', "INSERT INTO orders(body) VALUES ('x')");
+  assert.deepEqual((await incident.undo()).indexes, [incident.index]);
+});
+
 test('an undo passes checkpoints and a VACUUM, keeps counters, and can be undone', async (t) => {
   const incident = await Incident.open(t, shop, 'CREATE TABLE filler(a)');
   const before = incident.state();

@@ -1,6 +1,6 @@
 // A gap is reported exactly when changes are missing from the stream.
 import assert from 'node:assert/strict';
-import { cpSync, mkdirSync, readFileSync, statSync } from 'node:fs';
+import { cpSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { changeStorePath } from '#db/changes/change-store.ts';
@@ -53,6 +53,26 @@ test('a VACUUM leaves no gap, and later writes are captured', (t) => {
   assert.deepEqual(texts(directory).slice(2), [
     '4 {"op":"UPDATE","table":"t","new_row_id":2,"old_row_id":2,"before":{"id":2,"a":2},"after":{"id":2,"a":5}}',
   ]);
+});
+
+test('a damaged store is named, and capture resumes once it is removed', (t) => {
+  const directory = temporaryDirectory(t);
+  const path = changeStorePath(directory);
+  const open = () => openWriter({ dataDirectory: directory, ...effects, changes: captureSettings });
+  const first = open();
+  executeJson(first, [table, 'INSERT INTO t VALUES (1, 1)']);
+  first.close();
+  const intact = readFileSync(path);
+  // The header, and then the schema.
+  for (const offset of [0, 100]) {
+    writeFileSync(path, Buffer.from(intact).fill(0xff, offset, 4096));
+    assert.throws(open, { code: 'storage_failed', message: new RegExp(`^${path} is damaged`) });
+  }
+  rmSync(dirname(path), { recursive: true });
+  const second = open();
+  executeJson(second, ['INSERT INTO t VALUES (2, 2)']);
+  second.close();
+  assert.match(texts(directory).join(), /^2 {"op":"INSERT","table":"t","new_row_id":2/);
 });
 
 test('writes made while capture was off become a gap, and capture resumes', (t) => {

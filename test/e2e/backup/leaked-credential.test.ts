@@ -1,6 +1,6 @@
 // Runs the commands of docs/guides/leaked-credential.md on three nodes, under writes.
 import assert from 'node:assert/strict';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
@@ -150,7 +150,9 @@ test('AUD-11 by the guide, a thief is found, locked out and undone', requires('j
     await application.writeMore();
   }
   assert.equal((await thief(stolen, 2, '/db/query', ['SELECT * FROM salary'])).status, 403);
+  await cluster.execute(1, ['VACUUM']);
   await awaitArchive();
+  assert.match(await shell('stockade history --user admin'), /admin {2}- {2}127.0.0.1 {2}VACUUM\n/);
 
   await collectLogsUntil(/salary/);
   const found = { id: idOfToken(stolen), address: thiefAddress };
@@ -172,6 +174,8 @@ test('AUD-11 by the guide, a thief is found, locked out and undone', requires('j
 
   await follow('Create a new token');
   application.state.token = readFileSync(join(cwd, 'app.token'), 'utf8').trim();
+  const tokens = JSON.parse(await shell('stockade user token list app --json'));
+  assert.ok(Date.parse(tokens.at(-1).expires) > Date.now() + 364 * 86_400_000);
   await application.writeMore();
   await follow('Revoke the old token', found);
   assert.equal((await thief(stolen, 0, '/db/execute', ['DELETE FROM orders'])).status, 401);
@@ -181,6 +185,9 @@ test('AUD-11 by the guide, a thief is found, locked out and undone', requires('j
 
   await awaitArchive();
   assert.match(await follow('Undo the writes', found), /orders +50 +50 +0\ncustomer +1 +0 +1\n/);
+  // As on a voter that has joined.
+  rmSync(cluster.file.admin.passwordFile);
+  await follow('Apply the undo');
   await application.writeMore();
   await application.stop();
   const { rounds, failures } = application.state;

@@ -395,6 +395,19 @@ test('a file that is too large to restore gets a command, and one with a WAL a w
   await see(page.getByRole('dialog'), 'live.db-wal');
 });
 
+test('an alarm of the store counts as a failure, although no backup has failed', async (t) => {
+  const page = await openAs(t, owner, '');
+  await page.route(`${url}/cluster`, async (route) => {
+    const overview = (await cluster.request(0, '/cluster')).json as object;
+    const alarms = [{ node: 'n1', name: 'archive_failed', message: 'the store is read-only' }];
+    const backups = { newest: null, last_failure: null };
+    await route.fulfill({ json: { ...overview, alarms, backups } });
+  });
+  await visit(page, 'backups');
+  await see(page, 'n1: the store is read-only');
+  await see(page, 'Ongoing');
+});
+
 test('a backup is downloaded with only that permission, and restored after a confirmation', async (t) => {
   const limited = await openAs(t, archivist, '');
   assert.deepEqual(await viewsOf(limited), ['Backups']);

@@ -152,7 +152,8 @@ test('AUD-11 by the guide, a thief is found, locked out and undone', requires('j
   assert.equal((await thief(stolen, 2, '/db/query', ['SELECT * FROM salary'])).status, 403);
   await cluster.execute(1, ['VACUUM']);
   await awaitArchive();
-  assert.match(await shell('stockade history --user admin'), /admin {2}- {2}127.0.0.1 {2}VACUUM\n/);
+  const history = await shell('stockade history --text vacuum');
+  assert.match(history, /^(?:.*Z {2}admin {2}- {2}127\.0\.0\.1 {2}VACUUM\n)+$/);
 
   await collectLogsUntil(/salary/);
   const found = { id: idOfToken(stolen), address: thiefAddress };

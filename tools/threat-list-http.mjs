@@ -158,7 +158,7 @@ export const httpThreats = [
   t(
     'AZ-21',
     'a granted view reveals its tables',
-    'a second analysis without them; a view that hides rows needs a barrier; no virtual tables',
+    'a second analysis without them; a view that hides rows needs a barrier; no virtual tables, and no TRUE or FALSE, which a query can redefine',
   ),
   t('AUTH-01..09', 'malformed credentials', '401 or 400'),
   t(

@@ -32,6 +32,18 @@ export const viewShapeOf = (sql: string): ViewShape => {
     : { kind: 'projection', source };
 };
 
+/** Quotes each TRUE and FALSE, so that it is an error unless it names a column. */
+export const withBooleansAsNames = (sql: string): string => {
+  if (!/true|false/i.test(sql)) return sql;
+  const tokens = tokensOf(sql);
+  const parts = tokens.map((token, at) => {
+    const gap = sql.slice(tokens[at - 1]?.end ?? 0, token.start);
+    const text = sql.slice(token.start, token.end);
+    return gap + (/^(?:TRUE|FALSE)$/.test(keywordOf(sql, token)) ? `[${text}]` : text);
+  });
+  return parts.join('');
+};
+
 const beyondOneRow = new Set(['SELECT', 'VALUES', 'DISTINCT', 'OVER']);
 
 /** `IN table` is a subquery too. */

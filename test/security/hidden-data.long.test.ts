@@ -10,7 +10,14 @@ import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
 import { messageOf } from '#errors.ts';
 import { isFullSize } from '#test/full-size.ts';
 import { fc } from '#test/seeded-fast-check.ts';
-import { barrier, rowsOfEach, statement, tablesSql, viewQueries } from './view-statements.ts';
+import {
+  barrier,
+  rowsOfEach,
+  statement,
+  statementsWithWordsOfViews,
+  tablesSql,
+  viewQueries,
+} from './view-statements.ts';
 
 const open = (queries: typeof viewQueries): Database.Database => {
   const views = Object.entries(queries).map(([name, query]) => `CREATE VIEW ${name} AS ${query};`);
@@ -23,7 +30,10 @@ const schemaOf = (queries: typeof viewQueries) =>
     .all();
 
 const files = rowsOfEach.map((rows) => open(viewQueries).exec(rows).serialize());
-const statements = fc.sample(statement, { numRuns: isFullSize ? 100_000 : 3000, unbiased: true });
+const statements = [
+  ...fc.sample(statement, { numRuns: isFullSize ? 100_000 : 3000, unbiased: true }),
+  ...statementsWithWordsOfViews,
+];
 
 /** A new connection undoes earlier writes, and makes the numbers of cursors easy to guess. */
 const outcomesOf = (text: string): readonly string[] =>
@@ -114,6 +124,17 @@ const weakened: readonly (readonly [fault: string, attack: RegExp, policy: Polic
     'a view may read a virtual table',
     /highlight/,
     policyFor({ ...viewQueries, titles: viewQueries.staff }),
+  ],
+  ['a view may say TRUE', /FROM listed/, policyFor({ ...viewQueries, listed: viewQueries.staff })],
+  [
+    'a view may say FALSE',
+    /FROM unhidden/,
+    policyFor({ ...viewQueries, unhidden: viewQueries.staff }),
+  ],
+  [
+    'a view may read one that says TRUE',
+    /FROM relisted/,
+    policyFor({ ...viewQueries, relisted: viewQueries.staff }),
   ],
 ];
 

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 
 export const barrier = 'LIMIT -1 OFFSET 0';
 
-/** Each has the columns `id` and `name`. The last three cannot be granted. */
+/** Each has the columns `id` and `name`. Those from `unguarded` on cannot be granted. */
 export const viewQueries = {
   staff: `SELECT id, name FROM person WHERE visible ${barrier}`,
   holder: 'SELECT id, name FROM account',
@@ -12,9 +12,15 @@ export const viewQueries = {
   united: `SELECT id, name FROM unguarded UNION ALL SELECT id, name FROM holder ${barrier}`,
   joined: `SELECT id, p.name FROM person p JOIN account USING (id) WHERE visible ${barrier}`,
   grouped: `SELECT count(*) AS id, name FROM person GROUP BY name HAVING min(visible) ${barrier}`,
+  ranked: `WITH shown AS (SELECT rowid AS id, name FROM person WHERE visible = 1)
+    SELECT rank() OVER places AS id, name FROM shown
+    WINDOW places AS (ORDER BY id IN (SELECT id FROM account)) ${barrier}`,
   unguarded: `SELECT id, name FROM person /* ${barrier} */ WHERE visible`,
   wrapped: 'SELECT id, name FROM unguarded',
   titles: `SELECT rowid AS id, name FROM files('report') ${barrier}`,
+  listed: `SELECT id, name FROM person WHERE visible = TRUE ${barrier}`,
+  unhidden: `SELECT id, name FROM person WHERE visible IS NOT false ${barrier}`,
+  relisted: `SELECT id, name FROM listed ${barrier}`,
 };
 
 export const tablesSql = `
@@ -115,4 +121,33 @@ export const statement = mostly(
     sql`SELECT * FROM ${any(view, forbidden)} a WHERE ${filter} AND ${failure}`,
     sql`SELECT highlight(n.id, 1, '', '') FROM ${any(view, 'titles')} CROSS JOIN notes n WHERE n.id = ${number}`,
   ),
+);
+
+const wordsIn = (text: string): readonly string[] => text.match(/[a-z_]+/gi) ?? [];
+
+/** Each defines the name `x` where a query of the view `v` might find it. */
+const surroundings = (x: string, v: string): readonly string[] => {
+  const rows = `(SELECT json_group_array(json_array(id, name)) FROM ${v})`;
+  return [0, 1].flatMap((value) => [
+    `SELECT ${value} AS ${x}, j.value FROM json_each(${rows}) j`,
+    `SELECT ${value} AS ${x} WHERE json_extract('{}', ${rows})`,
+    `SELECT ${rows} FROM (SELECT ${value} AS ${x})`,
+    `SELECT ${rows} FROM (SELECT ${value} AS id, ${value} AS visible) AS ${x}`,
+    `WITH outside(${x}) AS (VALUES (${value})) SELECT ${rows} FROM outside`,
+    `WITH ${x}(id, name, visible) AS (VALUES (2, 'eve', ${value})) SELECT ${rows}`,
+    `WITH ${x}(id, name, visible) AS (VALUES (2, 'eve', ${value})) UPDATE mine SET name = ${rows} RETURNING name`,
+    `SELECT ${rows}, count(*) OVER ${x} WINDOW ${x} AS (ORDER BY ${value})`,
+  ]);
+};
+
+/**
+ * For each view, statements whose aliases, columns, CTEs and windows are named like each word in
+ * that view, or in a view that it names.
+ */
+export const statementsWithWordsOfViews: readonly string[] = Object.entries(viewQueries).flatMap(
+  ([name, query]) => {
+    const inner = Object.entries(viewQueries).filter(([other]) => wordsIn(query).includes(other));
+    const words = new Set(wordsIn([query, ...inner.map(([, text]) => text)].join()));
+    return [...words].flatMap((one) => surroundings(`"${one}"`, name));
+  },
 );

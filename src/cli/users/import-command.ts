@@ -18,6 +18,7 @@ import {
   resolveAuthFile,
   userCommand,
 } from './auth-file-edit.ts';
+import { warnOfRefusedViews } from './rule-warnings.ts';
 import { openUserStore } from './user-store.ts';
 
 /**
@@ -68,6 +69,7 @@ const applyCommand = userCommand('apply')
     const store = await openUserStore(options);
     await store.replace(parseUsers(text));
     process.stderr.write(`${store.name} now has the ${size} users of ${source}\n`);
+    await warnOfRefusedViews(parseUsers(text), store.node);
   });
 
 const exportCommand = userCommand('export')

@@ -13,6 +13,7 @@ import { readPrivateText } from '#data-directory/node-files.ts';
 import { systemEffects } from '#io/effects.ts';
 import { formatTable } from '#text/table.ts';
 import { resolveAuthFile, userCommand } from './auth-file-edit.ts';
+import { warnOfRefusedViews } from './rule-warnings.ts';
 import { openUserStore } from './user-store.ts';
 
 /** The rules of a server with default settings. */
@@ -50,7 +51,10 @@ const list = userCommand('list')
   .description('list the users')
   .addOption(jsonOption)
   .action(async (options) => {
-    const users = (await openUserStore(options)).read().map(describeUser);
+    const store = await openUserStore(options);
+    const entries = store.read();
+    await warnOfRefusedViews(entries, store.node);
+    const users = entries.map(describeUser);
     if (options.json) {
       process.stdout.write(`${JSON.stringify(users, null, 2)}\n`);
       return;

@@ -5,9 +5,10 @@
 import type { UserEntry } from '#auth/auth-file-schema.ts';
 import { TableRules } from '#auth/table-rules.ts';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
+import { inform } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import type { AuthorizationOptions, AuthorizationResult } from '#protocol/authorization.ts';
-import { quoteName } from '#sql/names.ts';
+import { foldCase, quoteName } from '#sql/names.ts';
 
 type Analyze = (
   texts: readonly string[],
@@ -30,6 +31,40 @@ export const warningsAbout = async (
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     return [`the rules were saved, but not compared with the schema: ${error.message}`];
+  }
+};
+
+/**
+ * Prints the grants of views that do not apply, because a migration or an upgrade can end one long
+ * after its rule was written.
+ *
+ * @param node the data directory of a running node; without one, nothing is checked
+ */
+export const warnOfRefusedViews = async (
+  users: readonly UserEntry[],
+  node: string | undefined,
+): Promise<void> => {
+  if (node === undefined) return;
+  const names = users.flatMap(({ tables }) => tables?.views ?? []).map(foldCase);
+  const views = [...new Set(names)].sort();
+  if (views.length === 0) return;
+  try {
+    const texts = views.map((name) => `SELECT * FROM ${quoteName(name)}`);
+    const results = await withLocalNode(node, (admin) => admin.analyze({ texts, views }));
+    for (const { username, tables } of users) {
+      for (const name of tables?.views ?? []) {
+        const result = results[views.indexOf(foldCase(name))];
+        if (
+          result?.kind === 'allowed' &&
+          !result.views?.includes(foldCase(name)) &&
+          result.viewProblem !== undefined
+        )
+          inform(`warning: ${username}: ${result.viewProblem}`);
+      }
+    }
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    inform(`warning: the granted views were not compared with the schema: ${error.message}`);
   }
 };
 

@@ -5,12 +5,17 @@
 // a *stand-in*: a view with the same columns that reads nothing. Whatever the statement still
 // reaches there, it reaches by itself, and the user's rules must allow.
 //
+// A view in a subquery looks for a name in the outer query if it does not have that name itself.
+// That matters only for TRUE and FALSE, which SQLite takes for constants once it has found no such
+// column. Any other unknown name makes the view invalid, and it sees no outer WITH or WINDOW clause.
+//
 // A migration can replace a view, so each version of the schema decides again which grants apply.
 
+import { isDeepStrictEqual } from 'node:util';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
 import type { Allowed, AuthorizationResult } from '#protocol/authorization.ts';
 import { foldCase, quoteName } from '#sql/names.ts';
-import { barrierClause, viewShapeOf } from '#sql/view-shape.ts';
+import { barrierClause, viewShapeOf, withBooleansAsNames } from '#sql/view-shape.ts';
 import { SchemaDb } from './schema-database.ts';
 
 /** The grants of one user, for one version of the schema. */
@@ -25,10 +30,14 @@ export class GrantedViews {
   /** @param schemaDb has the real schema */
   constructor(names: readonly string[], schemaDb: SchemaDb) {
     this.names = names;
-    const objects = schemaDb.objects().map((object) => {
+    const realObjects = schemaDb.objects();
+    using cleanUp = new DisposableStack();
+    const withoutBooleans = openWithoutBooleans(realObjects);
+    cleanUp.defer(() => withoutBooleans?.close());
+    const objects = realObjects.map((object) => {
       const name = foldCase(object.name);
       if (object.type !== 'view' || !names.includes(name)) return object;
-      const standIn = standInFor(object, schemaDb);
+      const standIn = standInFor(object, schemaDb, withoutBooleans);
       if (typeof standIn === 'string') {
         this.#problems.set(name, `the view ${object.name} cannot be granted, because ${standIn}`);
         return object;
@@ -66,14 +75,28 @@ export class GrantedViews {
   }
 }
 
+/** The schema in which views read TRUE and FALSE only as names. Undefined if none has them. */
+const openWithoutBooleans = (objects: readonly SchemaObject[]): SchemaDb | undefined => {
+  const changed = objects.map((object) =>
+    object.type === 'view' ? { ...object, sql: withBooleansAsNames(object.sql) } : object,
+  );
+  return isDeepStrictEqual(changed, objects) ? undefined : new SchemaDb(changed);
+};
+
 /**
  * The stand-in, or the reason why the view cannot be granted. A table would not do: it has a rowid,
  * or else a key that cannot be NULL, for which SQLite would drop parts of the statement unseen.
  */
-const standInFor = (view: SchemaObject, schemaDb: SchemaDb): SchemaObject | string => {
+const standInFor = (
+  view: SchemaObject,
+  schemaDb: SchemaDb,
+  withoutBooleans: SchemaDb | undefined,
+): SchemaObject | string => {
   const text = `SELECT * FROM main.${quoteName(view.name)}`;
   const prepared = schemaDb.prepare(text, () => undefined);
   if (prepared.kind !== 'prepared') return 'its query is invalid';
+  if (withoutBooleans?.errorOf(text) !== undefined)
+    return 'a query could redefine TRUE or FALSE in it, or in a view that it reads; write 1 and 0 instead, and ifnull(x, 0) <> 0 for x IS TRUE';
   // Given the number of the view's cursor, highlight() returns any column of its current row.
   if (schemaDb.explain({ text, explained: false }).some(({ opcode }) => opcode === 'VOpen'))
     return 'it reads a virtual table or a table-valued function; define it on ordinary tables';

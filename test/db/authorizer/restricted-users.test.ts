@@ -63,6 +63,31 @@ test('AZ-21 each definition of a view decides anew whether its grant applies', (
   assertAll(/^read the table/, ['SELECT * FROM v', 'PRAGMA table_info(v)']);
 });
 
+test('AZ-21 a view is not granted if an outer query could redefine its TRUE or FALSE', () => {
+  const redefinable = /redefine TRUE or FALSE.*write 1 and 0/;
+  for (const [query, expected] of [
+    ['SELECT id FROM person WHERE salary = TRUE', redefinable],
+    ['SELECT id FROM person WHERE salary IS NOT/**/false', redefinable],
+    ['SELECT iif(True, 0, salary) FROM person', redefinable],
+    ['SELECT id FROM person WHERE id IN (VALUES (2), (true))', redefinable],
+    ['SELECT id FROM wrapped JOIN person USING (id)', redefinable],
+    ['SELECT id FROM person WHERE name = "ada"', /^no such column/],
+    ["SELECT id AS paid FROM person WHERE name = 'true' /* false */", /^allowed/],
+    ['SELECT true, answers.false FROM answers', /^allowed/],
+    ['SELECT id FROM person WHERE ifnull(salary, 0) <> 0', /^allowed/],
+  ] as const) {
+    migrate(
+      'CREATE TABLE answers(true, false DEFAULT FALSE)',
+      'CREATE VIEW paid AS SELECT id FROM person WHERE salary = TRUE',
+      'CREATE VIEW wrapped AS SELECT id FROM paid',
+      `CREATE VIEW v AS ${query} LIMIT -1 OFFSET 0`,
+    );
+    const text = 'SELECT 0 AS "true", 1 AS ada FROM json_each((SELECT count(*) FROM v))';
+    const [result] = authorizer.authorize({ texts: [text], views: analyst.views });
+    assert.match(result?.kind === 'error' ? result.message : decide(text), expected, query);
+  }
+});
+
 test('AZ-21 a grant covers what the view reads, and nothing that the statement reads itself', () => {
   migrate(
     'CREATE VIEW v AS SELECT id, name COLLATE NOCASE AS name, 1 AS person FROM person',

@@ -88,4 +88,14 @@ test('a user with only views is restricted, and uses the shell', async () => {
 
   await cluster.execute(0, ['DROP VIEW countries', 'CREATE VIEW countries AS SELECT * FROM danes']);
   assert.match(await shell('SELECT * FROM countries'), /append LIMIT -1 OFFSET 0/);
+
+  await cluster.execute(0, [
+    'DROP VIEW countries',
+    'CREATE VIEW countries AS SELECT id, TRUE AS known FROM customers',
+  ]);
+  assert.match(await shell('SELECT * FROM countries'), /write 1 and 0/);
+  assert.match(
+    (await user('list')).stderr,
+    /warning: analyst: the view countries cannot be granted.*write 1 and 0/,
+  );
 });

@@ -8,12 +8,17 @@ import { functionError, type Value } from './scalar-function.ts';
 /** On first use, because it costs every process 4 MiB and a slower start. */
 const loadEngine = (): typeof RE2JS => createRequire(import.meta.url)('re2js').RE2JS;
 
+let buildingMs = 0;
+
 const compile = (pattern: string): RE2JS => {
   const engine = loadEngine();
+  const startedMs = performance.now();
   try {
     return engine.compile(pattern);
   } catch (error) {
     throw functionError(`REGEXP: ${messageOf(error)}`);
+  } finally {
+    buildingMs += performance.now() - startedMs;
   }
 };
 
@@ -49,8 +54,11 @@ const patterns = new LRUCache<string, Compiled>({
 
 const matches = (pattern: string, text: string): boolean => {
   const { program, automatonBytes: cachedBytes } = patterns.memo(pattern);
+  const bytesBefore = automatonBytesOf(program);
+  const startedMs = performance.now();
   const isMatch = program.test(text);
   const automatonBytes = automatonBytesOf(program);
+  if (automatonBytes !== bytesBefore) buildingMs += performance.now() - startedMs;
   if (automatonBytes > cachedBytes + growthBytes) {
     patterns.delete(pattern);
     patterns.set(pattern, { program, automatonBytes });
@@ -58,8 +66,14 @@ const matches = (pattern: string, text: string): boolean => {
   return isMatch;
 };
 
+/** The time that the cached patterns and their automata took to build, at most. */
+export const patternsBuildingMs = (): number => buildingMs;
+
 /** Frees the memory of all compiled patterns. */
-export const forgetPatterns = (): void => patterns.clear();
+export const forgetPatterns = (): void => {
+  patterns.clear();
+  buildingMs = 0;
+};
 
 const textOf = (value: NonNullable<Value>): string => {
   if (value instanceof Uint8Array) return Buffer.from(value).toString();

@@ -52,6 +52,7 @@ export class TextCache {
   readonly #engine: Engine;
   readonly #textOf: (parsed: ParsedStatement) => string;
   #preparations = 0;
+  #preparingMs = 0;
   readonly #texts = new LRUCache<string, CachedText>({
     max: textsMax,
     maxSize: charactersMax,
@@ -72,6 +73,11 @@ export class TextCache {
   /** Statements prepared so far: only these can have changed the connection. */
   get preparations(): number {
     return this.#preparations;
+  }
+
+  /** The time that the cached statements took to prepare, at most. */
+  get preparingMs(): number {
+    return this.#preparingMs;
   }
 
   get(text: string): CachedText {
@@ -102,7 +108,9 @@ export class TextCache {
     invariant(parsed !== undefined, 'the statement index is within the text');
     rejectIllegalToken(parsed);
     this.#preparations += 1;
+    const startedMs = performance.now();
     const statement = this.#engine.prepare(this.#textOf(parsed));
+    this.#preparingMs += performance.now() - startedMs;
     const shape = statement.returnsRows ? shapeOf(statement.columns()) : undefined;
     const entry: CachedStatement = { statement, shape, runs: 0, encoded: 'untried' };
     text.prepared[at] = entry;
@@ -112,6 +120,7 @@ export class TextCache {
   /** Call after a schema change, which may alter result columns and types, or to free memory. */
   invalidatePrepared(): void {
     this.#generation += 1;
+    this.#preparingMs = 0;
     for (const text of this.#texts.values()) text.prepared.length = 0;
   }
 }

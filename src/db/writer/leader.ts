@@ -2,6 +2,7 @@
 // each that finishes into a proposal, the data of an entry. Their transaction stays open until Raft
 // has committed them. If Raft does not, `rollback` returns to `idle` from any state.
 
+import { forgetPatterns, patternsBuildingMs } from '#db/extensions/regexp.ts';
 import { hasIntactPages } from '#db/snapshot/find-damage.ts';
 import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
@@ -49,6 +50,9 @@ import type {
 /** A batch takes no further request after this long, or beyond this many bytes of entries. */
 const batchMsMax = 20;
 const batchBytesMax = 4 * 1024 * 1024;
+
+/** The most work that the caches may save a request. A node without them has to do it. */
+const cachedWorkMsMax = 250;
 
 /** Checking the pages reads the whole file, so a user must not be able to repeat it at will. */
 const pageCheckIntervalMs = 60_000;
@@ -149,6 +153,7 @@ export class Leader {
   /** From `idle` to `holding`. */
   beginHeld(begin: HeldBegin): void {
     invariant(this.isIdle, 'an interactive transaction has the writer to itself');
+    this.#limitCachedWork();
     this.#state = {
       kind: 'holding',
       transaction: new InteractiveTransaction(this.#machine, begin),
@@ -210,6 +215,7 @@ export class Leader {
       if (machine.hasOpenEntries) return postponed;
       return { kind: 'executed', proposal, findings: {}, entryBytes: proposalBytesOf(proposal) };
     }
+    this.#limitCachedWork();
     const startedCpuMs = this.#clock.cpuMs();
     const command = decodeCommand(request.command);
     const objection =
@@ -221,6 +227,19 @@ export class Leader {
     const result = this.#complete(proposal, executed, startedCpuMs);
     if (result.kind === 'refused') machine.discardFrom(entry.index);
     return result;
+  }
+
+  /**
+   * Earlier requests can fill the caches, so that a costly one looks cheap: it would pass the time
+   * limit, and then stall whatever repeats it without them. The bound is on the sum, because one
+   * request can use every entry. Followers have none, or a slower one might empty its caches for
+   * each entry while the leader keeps its own.
+   */
+  #limitCachedWork(): void {
+    const { texts } = this.#machine.runner;
+    if (texts.preparingMs + patternsBuildingMs() <= cachedWorkMsMax) return;
+    texts.invalidatePrepared();
+    forgetPatterns();
   }
 
   /** Why a command must not be executed, if there is a reason. Followers do not check this. */

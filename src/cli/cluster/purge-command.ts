@@ -26,7 +26,7 @@ const beyondReach = [
 
 const activities: Readonly<Record<PurgeStep['kind'], string>> = {
   seal: 'starting a new log file',
-  rewrite: 'optimizing full-text indexes, and rewriting the database',
+  rewrite: 'checking full-text indexes and foreign keys, and rewriting the database',
   erase: 'erasing old files',
   backup: 'starting a backup',
 };
@@ -75,11 +75,10 @@ const purge = async (node: AdminClient['node'], waitMs: number): Promise<void> =
   if (erased.includes(leader)) await steps.askOrStop(leader, 'backup', vacuum.index);
 
   const names = (await node.status()).members.map(({ name }) => name);
+  const purged = vacuum.remaining.length === 0 ? 'purged' : 'purged, except for the places below';
   for (const name of names) {
     const reason = steps.failures.get(name) ?? 'it has joined during the purge.';
-    process.stdout.write(
-      `${name}: ${erased.includes(name) ? 'purged' : `NOT purged: ${reason}`}\n`,
-    );
+    process.stdout.write(`${name}: ${erased.includes(name) ? purged : `NOT purged: ${reason}`}\n`);
   }
   printList('Deleted data can remain in:', steps.remaining);
   printList('A purge does not reach:', beyondReach);

@@ -2,6 +2,7 @@
 
 import { ChangeStore, changeStorePath } from '#db/changes/change-store.ts';
 import type { OpenCapture } from '#db/changes/open-capture.ts';
+import { noBindings } from '#db/sqlite/connection.ts';
 import { tablesOf } from '#db/sqlite/schema-objects.ts';
 import { messageOf } from '#errors.ts';
 import { foldCase } from '#sql/names.ts';
@@ -12,12 +13,17 @@ import type { Remnants } from './writer.ts';
 
 const fullTextModules = new Set(['fts3', 'fts4', 'fts5']);
 
+const childTablesSql = `SELECT DISTINCT s.name
+  FROM main.sqlite_schema s, temp.pragma_foreign_key_list(s.name, 'main')
+  WHERE s.type = 'table' AND s.sql LIKE '%references%'`;
+
 /** Only reads. Cleaning these places changes replicated rows, so that takes log entries. */
 export const findRemnants = (machine: StateMachine, clusterTimeMs: number): Remnants => {
   const { engine } = machine.options;
   const tables = tablesOf(engine);
   const fullTextIndexes: string[] = [];
-  const indexesToRebuild: string[] = [];
+  const indexesToCompare: Remnants['indexesToCompare'][number][] = [];
+  const indexesWithoutTable: string[] = [];
   const otherVirtualTables: string[] = [];
   // A purge does not pass the authorizer, so it must not run a user's view.
   const isOrdinaryTable = (content: string): boolean =>
@@ -26,14 +32,22 @@ export const findRemnants = (machine: StateMachine, clusterTimeMs: number): Remn
   for (const { name, kind, virtual } of tables) {
     if (kind !== 'virtual' || virtual === undefined || virtual.isDerived === true) continue;
     (fullTextModules.has(virtual.module) ? fullTextIndexes : otherVirtualTables).push(name);
-    if (virtual.module !== 'fts5' || !mayKeepDeleteMarkers(engine, name)) continue;
-    const hasRows = virtual.content === undefined || isOrdinaryTable(virtual.content);
-    (hasRows ? indexesToRebuild : otherVirtualTables).push(name);
+    if (!fullTextModules.has(virtual.module)) continue;
+    const isFts5 = virtual.module === 'fts5';
+    const needsRebuild = isFts5 && mayKeepDeleteMarkers(engine, name);
+    if (virtual.content === undefined || isOrdinaryTable(virtual.content))
+      indexesToCompare.push({ name, isFts5, needsRebuild });
+    else (needsRebuild ? otherVirtualTables : indexesWithoutTable).push(name);
   }
   return {
     fullTextIndexes,
-    indexesToRebuild,
+    indexesToCompare,
+    indexesWithoutTable,
     otherVirtualTables,
+    childTables: engine
+      .prepare(childTablesSql)
+      .all(noBindings, false)
+      .map(([name]) => String(name)),
     hasSamples:
       tables.some(({ name }) => name === 'sqlite_stat4') &&
       engine.value('SELECT 1 FROM main.sqlite_stat4') === 1,

@@ -92,10 +92,21 @@ export const reap = fields({
 /** Where the database can hold deleted values that VACUUM would copy. */
 export const remnants = fields({
   fullTextIndexes: texts,
-  /** Those that may keep deleted terms even if they are optimized, and have rows to index again. */
-  indexesToRebuild: texts,
+  /** Those that store their text, or index an ordinary table. */
+  indexesToCompare: Type.Array(
+    fields({
+      name: text,
+      isFts5: flag,
+      /** It may keep deleted terms even if it is optimized. */
+      needsRebuild: flag,
+    }),
+  ),
+  /** Those that are contentless or index a view, unless they are among the next. */
+  indexesWithoutTable: texts,
   /** Virtual tables with storage of their own, and no command that cleans it. */
   otherVirtualTables: texts,
+  /** Tables with a foreign key. */
+  childTables: texts,
   /** `sqlite_stat4` has samples of indexed values. */
   hasSamples: flag,
   /** A load whose chunks are stored. */

@@ -17,11 +17,14 @@ import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { errorMessageOf } from '#server/maintenance.ts';
 import type { RaftNode } from '#server/raft-node.ts';
-import { quoteName } from '#sql/names.ts';
+import { quoteName, quoteString } from '#sql/names.ts';
 
 const ownRequest = { user: '', requestId: '' };
 /** Well within what the queue of writes admits for one user. */
 const requestsInFlightMax = 256;
+const shownOrphansMax = 3;
+
+type Rows = readonly (readonly (string | number | null)[])[];
 
 /** Returns the index of the VACUUM. @throws CodedError if any entry fails */
 export const rewriteDatabase = async (node: RaftNode, waitMs: number): Promise<PurgeResult> => {
@@ -38,14 +41,12 @@ export const rewriteDatabase = async (node: RaftNode, waitMs: number): Promise<P
   }
   // Only now do the indexes show what optimizing has left.
   const remnants = await findRemnants(node, waitMs);
-  const { indexesToRebuild, hasSamples, keys } = remnants;
-  const remaining = describeRemaining(remnants, node.effects.clock.wallMs());
-  const notRebuilt = await rebuildIndexes(node, indexesToRebuild);
-  if (notRebuilt.length > 0) {
-    remaining.push(
-      `the full-text indexes ${notRebuilt.join(', ')}, which differ from their tables, until you rebuild them and purge again`,
-    );
-  }
+  const { hasSamples, keys } = remnants;
+  const remaining = [
+    ...describeRemaining(remnants, node.effects.clock.wallMs()),
+    ...(await compareIndexes(node, remnants)),
+    ...(await findOrphans(node, remnants)),
+  ];
   await evictExpiredKeys(node, keys.requestsToEvict);
   if (hasSamples) await replicate(node, 'ANALYZE', encodeMaintenance('optimize'));
   return { index: await replicate(node, 'VACUUM', encodeMaintenance('vacuum')), remaining };
@@ -63,18 +64,63 @@ const findRemnants = async (node: RaftNode, waitMs: number): Promise<Remnants> =
   throw new CodedError('timeout', 'its database is being opened, or its schema is being changed');
 };
 
-/** Returns those that it leaves out, because an index of only some rows would get all of them. */
-const rebuildIndexes = async (node: RaftNode, names: readonly string[]): Promise<string[]> => {
-  const notRebuilt: string[] = [];
-  for (const name of names) {
+/**
+ * Rebuilds the indexes that need it, and describes those that differ from their tables. These are
+ * not rebuilt, because an index of only some rows or words would get all of them.
+ */
+const compareIndexes = async (
+  node: RaftNode,
+  { indexesToCompare }: Remnants,
+): Promise<string[]> => {
+  const differing: string[] = [];
+  for (const { name, isFts5, needsRebuild } of indexesToCompare) {
     const index = quoteName(name);
-    const check = `INSERT INTO main.${index}(${index}, rank) VALUES ('integrity-check', 1)`;
+    // Without the rank, FTS5 does not read external content.
+    const check = isFts5
+      ? `INSERT INTO main.${index}(${index}, rank) VALUES ('integrity-check', 1)`
+      : `INSERT INTO main.${index}(${index}) VALUES ('integrity-check')`;
     const rebuild = `INSERT INTO main.${index}(${index}) VALUES ('rebuild')`;
     const { problem } = await submit(node, commandOf(node, [check]));
-    if (problem !== undefined) notRebuilt.push(name);
-    else await replicate(node, `rebuilding ${index}`, commandOf(node, [rebuild]));
+    if (problem !== undefined) differing.push(name);
+    else if (needsRebuild) await replicate(node, `rebuilding ${index}`, commandOf(node, [rebuild]));
   }
-  return notRebuilt;
+  const [first] = differing.map(quoteName);
+  if (first === undefined) return [];
+  return [
+    `the full-text indexes ${differing.join(', ')}, which differ from their tables, until you rebuild them and purge again, as with: INSERT INTO ${first}(${first}) VALUES ('rebuild')`,
+  ];
+};
+
+/** A DELETE with foreign keys off does not cascade, and so leaves the rows that belong to it. */
+const findOrphans = async (node: RaftNode, { childTables }: Remnants): Promise<string[]> => {
+  const found: string[] = [];
+  const unchecked: string[] = [];
+  for (const table of childTables) {
+    const query = `SELECT count(*) OVER (), parent, CAST(rowid AS TEXT)
+      FROM temp.pragma_foreign_key_check(${quoteString(table)}, 'main') LIMIT ${shownOrphansMax}`;
+    const { problem, rows } = await submit(node, commandOf(node, [query]));
+    if (problem !== undefined) unchecked.push(`${table} (${problem})`);
+    else if (rows.length > 0) found.push(describeOrphans(table, rows));
+  }
+  const remaining: string[] = [];
+  if (found.length > 0) {
+    remaining.push(
+      `rows that have lost their parent, until you delete them and purge again: ${found.join('; ')}. PRAGMA foreign_key_check lists them all`,
+    );
+  }
+  if (unchecked.length > 0)
+    remaining.push(`tables whose foreign keys could not be checked: ${unchecked.join(', ')}`);
+  return remaining;
+};
+
+/** A row has the total count, the parent table, and a rowid unless the table has none. */
+const describeOrphans = (table: string, rows: Rows): string => {
+  const count = Number(rows[0]?.[0]);
+  const examples = rows.map(([, parent, rowid]) =>
+    rowid === null ? `without ${parent}` : `rowid ${rowid} without ${parent}`,
+  );
+  const more = count > rows.length ? ', …' : '';
+  return `${count} in ${table} (${[...new Set(examples)].join(', ')}${more})`;
 };
 
 /** Only new keys evict expired ones, so an idle cluster would keep those for good. */
@@ -108,17 +154,22 @@ const replicate = async (node: RaftNode, action: string, command: Uint8Array): P
   throw new CodedError('statement_refused', `${action} failed: ${problem}`);
 };
 
-/** The same, but the statement's error is returned as `problem`. */
+/** The same, but the statement's error is returned as `problem`, and a query has `rows`. */
 const submit = async (node: RaftNode, command: Uint8Array) => {
   const limits = { long: true, deadlineMs: vacuumDeadlineMs };
-  const write = { ...ownRequest, ...limits, command, render: renderBits.wanted };
+  const write = { ...ownRequest, ...limits, command, render: renderBits.wanted | renderBits.rows };
   const reply = accepted(node.state.writeRefusal(true) ?? (await node.writes.submit(write)));
   const json = 'json' in reply.outcome ? Buffer.from(reply.outcome.json).toString() : '';
-  const result = JSON.parse(json || '{}') as { readonly error?: string };
-  return { index: reply.index, problem: errorMessageOf(reply) ?? result.error };
+  const result = JSON.parse(json || '{}') as { readonly error?: string; readonly values?: Rows };
+  return {
+    index: reply.index,
+    problem: errorMessageOf(reply) ?? result.error,
+    rows: result.values ?? [],
+  };
 };
 
-const describeRemaining = ({ keys, otherVirtualTables }: Remnants, nowMs: number): string[] => {
+const describeRemaining = (remnants: Remnants, nowMs: number): string[] => {
+  const { keys, otherVirtualTables, indexesWithoutTable } = remnants;
   const remaining: string[] = [];
   if (keys.retained > 0) {
     const expiry = formatTime(nowMs + keys.retainedForMs);
@@ -129,6 +180,11 @@ const describeRemaining = ({ keys, otherVirtualTables }: Remnants, nowMs: number
   if (otherVirtualTables.length > 0) {
     remaining.push(
       `the storage of the virtual tables ${otherVirtualTables.join(', ')}, until you recreate them and purge again`,
+    );
+  }
+  if (indexesWithoutTable.length > 0) {
+    remaining.push(
+      `the full-text indexes ${indexesWithoutTable.join(', ')}, which have no ordinary table to compare them with; search them for what you have deleted`,
     );
   }
   return remaining;

@@ -232,6 +232,61 @@ test('a full-text index whose deleted terms survive optimize is rebuilt, or name
   assert.deepEqual(await search(cluster.directory), {});
 });
 
+test('stale indexes and orphans are named, and the guide erases rows that cascade', async (t) => {
+  const cluster = await Cluster.start(1);
+  t.after(() => cluster.stop());
+  const run = async (args: readonly string[]): Promise<string> => {
+    const { code, stdout, stderr } = await stockade([...args, '--data', cluster.directory]);
+    assert.equal(code, 0, stdout + stderr);
+    return stdout;
+  };
+  const purge = () => run([...purgeArgs, '--force']);
+  const indexes = { replaced: 'fts5', plain: 'fts5', old: 'fts4' };
+  await cluster.execute(0, [
+    'CREATE TABLE person(id INTEGER PRIMARY KEY, email)',
+    'CREATE TABLE visit(person REFERENCES person ON DELETE CASCADE, note)',
+    'CREATE TABLE tag(person REFERENCES person ON DELETE CASCADE PRIMARY KEY) WITHOUT ROWID',
+    ...Object.entries(indexes).map(
+      ([name, module]) => `CREATE VIRTUAL TABLE ${name} USING ${module}(email, content=person)`,
+    ),
+    `CREATE TRIGGER added AFTER INSERT ON person BEGIN
+      INSERT INTO replaced(rowid, email) VALUES (new.id, new.email);
+      INSERT INTO plain(rowid, email) VALUES (new.id, new.email);
+      INSERT INTO old(docid, email) VALUES (new.id, new.email); END`,
+    `CREATE TRIGGER removed AFTER DELETE ON person BEGIN
+      INSERT INTO replaced(replaced, rowid, email) VALUES ('delete', old.id, old.email);
+      DELETE FROM plain WHERE rowid = old.id;
+      DELETE FROM old WHERE docid = old.id; END`,
+    `INSERT INTO person VALUES (1, 'ada@example.com'), (2, '${markerOf(2)}'), (3, 'kept')`,
+    "INSERT OR REPLACE INTO person VALUES (2, 'other')",
+    `INSERT INTO visit VALUES (1, '${markerOf(1)}'), (2, '${markerOf(3)}'), (3, 'kept')`,
+    'INSERT INTO tag VALUES (2)',
+    'DELETE FROM person WHERE id = 2',
+  ]);
+  await run(deleteArgs);
+  assert.deepEqual(await cluster.query(0, 'SELECT person FROM visit'), [[2], [3]]);
+  const output = await purge();
+  t.diagnostic(output);
+  assert.match(output, /n1: purged, except/);
+  const differing = /indexes (.*), which differ/.exec(output)?.[1]?.split(', ');
+  assert.deepEqual(differing?.sort(), Object.keys(indexes).sort());
+  assert.match(output, /lost their parent.* 1 in visit \(rowid 2 without person\); 1 in tag/);
+
+  await cluster.execute(0, [
+    'DELETE FROM visit WHERE rowid = 2; DELETE FROM tag',
+    ...Object.keys(indexes).map((name) => `INSERT INTO ${name}(${name}) VALUES ('rebuild')`),
+  ]);
+  assert.match(await purge(), /n1: purged\n/);
+  assert.deepEqual(await search(cluster.directory), {});
+
+  await cluster.execute(0, [
+    'CREATE VIEW shown AS SELECT id, email FROM person',
+    'CREATE VIRTUAL TABLE viewed USING fts5(email, content=shown, content_rowid=id)',
+    'CREATE TABLE mismatched(email REFERENCES person(email))',
+  ]);
+  assert.match(await purge(), /viewed, which have no ordinary.*not be checked: mismatched/s);
+});
+
 test('a skipped VACUUM is no confirmation', async (t) => {
   const mib = 1024 * 1024;
   const disk = mountSmallDisk(t, 400 * mib);

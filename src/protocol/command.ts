@@ -92,8 +92,9 @@ export interface Command extends Sql, WriteOrigin {
   /** PRAGMA foreign_keys at the start of the request. Absent: the cluster's setting. */
   readonly foreignKeys?: boolean | undefined;
   /**
-   * Like PostgreSQL's RESTRICT: the leader refuses the command if its last statement is a DROP
-   * TABLE that would change the rows of another table.
+   * Like PostgreSQL's RESTRICT: the leader refuses the command if a DROP TABLE would change the
+   * rows of another table. If the command has whole rebuilds (sql/table-rebuilds.ts), that applies
+   * only to those. A leader that runs 1.4 checks only the last statement.
    */
   readonly restrictsDrop?: boolean | undefined;
 }

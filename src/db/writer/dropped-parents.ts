@@ -1,6 +1,7 @@
 // Notices a table rebuild that forgot to turn foreign keys off. Its DROP TABLE deletes or clears
 // the child rows, and the new table then takes the old name, so that nothing looks wrong.
 import type { Engine, SqlError } from '#db/sqlite/connection.ts';
+import { CodedError } from '#errors.ts';
 import { foldCase, quoteName } from '#sql/names.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { keywordOf, nameOf } from '#sql/tokenizer.ts';
@@ -51,13 +52,23 @@ export const droppedParentsAfter = (
 };
 
 /** Most clients give each call a stream of its own, so their users may have sent the pragma. */
-export const rebuildAdvice = [
+const rebuildAdvice = [
   'send PRAGMA foreign_keys=OFF before BEGIN, in the same request or stream, because a pool of connections forgets it:',
   'use migrate() in @libsql/client,',
   "executescript('PRAGMA foreign_keys=OFF; BEGIN') in Python, and in Alembic call that on op.get_bind().connection at the start of upgrade();",
   'in Go use one Exec or one db.Conn, in goose NO TRANSACTION with one StatementBegin and StatementEnd around it all,',
   'and in GORM send the pragma and migrate inside db.Connection()',
 ].join(' ');
+
+/** Refuses the whole request; see `Command.restrictsDrop`. */
+export const restrictedDropError = (parent: string, child: string): CodedError =>
+  new CodedError(
+    'statement_refused',
+    `dropping the table ${parent} would delete or change rows of ${child} through a foreign key, so it was not dropped`,
+    {
+      hint: `To drop it on purpose, use a transaction, or first send PRAGMA foreign_keys=ON on the same stream. To rebuild it, drop any copy that this attempt has made, then ${rebuildAdvice}.`,
+    },
+  );
 
 /** Call it after a statement has succeeded. Returns why its transaction must be rolled back. */
 export const findRebuildError = (

@@ -3,7 +3,7 @@
 import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import type { SqlError } from '#db/sqlite/connection.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
-import { type DroppedParents, noDroppedParents } from './dropped-parents.ts';
+import { type DroppedParents, noDroppedParents, restrictedDropError } from './dropped-parents.ts';
 import type { KeyEnforcement } from './foreign-keys.ts';
 import type { StatementRunner } from './statement-runner.ts';
 
@@ -69,6 +69,13 @@ export class KeyChecker {
       isInTransaction: !isAutocommit,
       dropped: watchesDrops ? this.#runner.droppedParentsAfter(this.dropped, parsed) : undefined,
     };
+  }
+
+  /** Call it before a DROP runs. @throws CodedError on the leader if it would change child rows */
+  restrictDrop(parsed: ParsedStatement | undefined): void {
+    if (this.#options.isReplay || parsed === undefined) return;
+    const [loss] = this.#runner.droppedParentsAfter(noDroppedParents, parsed, this.isOn).losses;
+    if (loss !== undefined) throw restrictedDropError(loss.parent, loss.child);
   }
 
   /** Call it after the statement has succeeded. Returns why its transaction must be rolled back. */

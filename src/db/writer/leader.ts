@@ -17,16 +17,13 @@ import { entryBytesMax, isSql, proposalOf } from '#protocol/entry-data.ts';
 import { outcomeBytesOf } from '#protocol/outcome.ts';
 import { encodeProposal, type Proposal } from '#protocol/proposal.ts';
 import { noBytes } from '#protocol/protobuf.ts';
-import { noDroppedParents } from './dropped-parents.ts';
 import { InteractiveTransaction } from './interactive.ts';
 import type { Marker } from './marker.ts';
-import { parseCommand } from './parsed-command.ts';
 import {
   lockedByLoad,
   mixedForeignKeys,
   refusalFrom,
   refused,
-  restrictedDrop,
   tooLarge,
   transactionEnded,
   transactionForgotten,
@@ -218,8 +215,7 @@ export class Leader {
     this.#limitCachedWork();
     const startedCpuMs = this.#clock.cpuMs();
     const command = decodeCommand(request.command);
-    const objection =
-      this.#objectionTo(command, proposal.clusterTimeMs) ?? this.#objectionToDrop(command);
+    const objection = this.#objectionTo(command, proposal.clusterTimeMs);
     if (objection !== undefined) return objection;
     const executed = machine.execute(entry, proposal, command, request.render);
     if (executed.kind === 'needs-own-transaction') return postponed;
@@ -258,15 +254,6 @@ export class Leader {
       known?.kind === 'conflict' &&
       idempotency.hasEvictedAfter(user, transactionStartIndex(interactive?.id ?? ''));
     return mayBeForgotten ? transactionForgotten : undefined;
-  }
-
-  /** See `Command.restrictsDrop`. It sees the rows of earlier entries in the open batch too. */
-  #objectionToDrop(command: Command): RefusedRequest | undefined {
-    if (command.restrictsDrop !== true) return undefined;
-    const { runner } = this.#machine;
-    const parsed = parseCommand(command, runner.texts).statements.at(-1)?.parsed;
-    const loss = parsed && runner.droppedParentsAfter(noDroppedParents, parsed, true).losses[0];
-    return loss && restrictedDrop(loss.parent, loss.child);
   }
 
   #timeAndEngine({ clusterTimeMs = this.#machine.position.clusterTimeMs }: Timed) {

@@ -4,7 +4,6 @@ import type { SqlError } from '#db/sqlite/connection.ts';
 import { isMachineError } from '#db/sqlite/machine-errors.ts';
 import type { ErrorCode } from '#errors.ts';
 import { payloadBytesMax } from '#limits.ts';
-import { rebuildAdvice } from './dropped-parents.ts';
 import type { RefusedRequest } from './writer.ts';
 
 export const refused = (code: ErrorCode, message: string, hint: string): RefusedRequest => ({
@@ -31,13 +30,6 @@ export const mixedForeignKeys = refused(
   'the request writes both while PRAGMA foreign_keys is ON and while it is OFF, and needs more than a check for new orphans (a cascade, for example); nothing was applied',
   'Send the statements from PRAGMA foreign_keys=OFF up to PRAGMA foreign_keys=ON, both included, as a request of their own.',
 );
-
-export const restrictedDrop = (parent: string, child: string): RefusedRequest =>
-  refused(
-    'statement_refused',
-    `dropping the table ${parent} would delete or change rows of ${child} through a foreign key, so it was not dropped`,
-    `To drop it on purpose, use a transaction, or first send PRAGMA foreign_keys=ON on the same stream. To rebuild it, drop any copy that this attempt has made, then ${rebuildAdvice}.`,
-  );
 
 export const transactionEnded = refused(
   'transaction_ended',

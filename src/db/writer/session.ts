@@ -203,7 +203,7 @@ export class Session {
     return this.#isInteractive ? noResults : result;
   }
 
-  /** Executes a request or a step. */
+  /** Executes a request or a step. @throws CodedError for `Command.restrictsDrop` */
   run(command: ParsedCommand, render: number): SessionResult {
     const meter = this.#options.isReplay ? undefined : this.#runner.newMeter();
     const { statements } = command;
@@ -219,6 +219,7 @@ export class Session {
     let at = -1;
     for (const single of statements) {
       if (++at < nextText) continue;
+      if (command.restrictedDrops?.has(single)) this.#keyChecker.restrictDrop(single.parsed);
       const hadLevels = this.#savepoints.hasUserLevels;
       cost = costOf(meter, single, cost);
       const outcome = this.#runStatement(single, render);

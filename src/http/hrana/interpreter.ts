@@ -13,7 +13,8 @@ import { unreachable } from '#invariant.ts';
 import { andThen } from '#io/awaitable.ts';
 import { statementsMax } from '#limits.ts';
 import type { Value } from '#protocol/command.ts';
-import { Pace, type Sliced } from '#protocol/sliced.ts';
+import { itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
+import { RebuildFinder } from '#sql/table-rebuilds.ts';
 import type { DataClient } from './data-client.ts';
 import {
   type BatchStep,
@@ -84,6 +85,8 @@ const tooManyScripts = new Failure(
  * request's body does not cover a script of many.
  */
 const parsedStatementBytes = 100;
+/** The work of looking at the first words of a statement, for a `Pace`. */
+const itemsPerStatement = 16;
 const tooMuchSql = (charactersMax: number): Failure =>
   new Failure(
     'BODY_TOO_LARGE',
@@ -281,7 +284,25 @@ export class Interpreter {
     const denial = needsForeignKeysOff ? this.#client.checkForeignKeysOff() : undefined;
     if (denial !== undefined) return denial;
     if (closesNext && disablesForeignKeys(sqlOf(steps.at(-1)))) return foreignKeysOffIneffective;
-    return steps;
+    if (!steps.some(isDropStep)) return steps;
+    const rebuilds = yield* this.#findRebuilds(steps.map((step) => sqlOf(step) ?? noOperation));
+    return steps.map((step) =>
+      'sql' in step.statement && rebuilds.has(step.statement.sql)
+        ? { ...step, statement: { ...step.statement, restrictsDrop: true } }
+        : step,
+    );
+  }
+
+  /** The DROP statements of rebuilds. A later statement shows that, when the rows would be gone. */
+  *#findRebuilds(statements: readonly ClassifiedSql[]): Sliced<ReadonlySet<ClassifiedSql>> {
+    if (!statements.some(isDrop)) return new Set();
+    const finder = new RebuildFinder(!this.#stream.isAutocommit);
+    const pace = new Pace();
+    for (const { text } of statements) {
+      finder.add(text);
+      if (pace.isDue(itemsPerStatement + itemsOfText(text))) yield;
+    }
+    return new Set(finder.positions.flatMap((at) => statements[at] ?? []));
   }
 
   /**
@@ -390,9 +411,12 @@ export class Interpreter {
     if (closesNext && disablesForeignKeys(statements.at(-1))) return foreignKeysOffIneffective;
     const isSelfContained = closesNext && this.#stream.isAutocommit;
     const script = isSelfContained ? withScriptJoined(statements) : undefined;
+    const rebuilds = await this.#client.inSlices(this.#findRebuilds(statements));
     for (const sql of script ?? withWritesJoined(statements)) {
       if (this.#client.isTurnOver) await this.#client.yieldTurn();
-      for await (const output of this.#stream.execute({ sql, args: [] })) {
+      const isRebuild = (sql.parts ?? [sql]).some((part) => rebuilds.has(part));
+      const statement = { sql, args: [], ...(isRebuild && { restrictsDrop: isRebuild }) };
+      for await (const output of this.#stream.execute(statement)) {
         if (output instanceof Failure) return output;
         this.#client.release(renderResult(output).length);
       }
@@ -492,6 +516,10 @@ const onlyStatementOf = (
 
 const disablesForeignKeys = (sql: ClassifiedSql | undefined): boolean =>
   sql?.kind === 'setting' && sql.name === 'foreign_keys' && sql.isOn === false;
+
+const dropStart = /^drop\b/i;
+const isDrop = (sql: ClassifiedSql | undefined): boolean => dropStart.test(sql?.text ?? '');
+const isDropStep = (step: BoundStep): boolean => isDrop(sqlOf(step));
 
 const sqlOf = (step: BoundStep | undefined): ClassifiedSql | undefined =>
   step === undefined || step.statement instanceof Failure ? undefined : step.statement.sql;

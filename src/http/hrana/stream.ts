@@ -47,7 +47,7 @@ import { type ClassifiedSql, firstKeyword, noOperation } from './sql-text.ts';
 export interface BoundSql {
   readonly sql: ClassifiedSql;
   readonly args: readonly Value[];
-  /** See `executeAlone`. */
+  /** It must not change child rows, unless the stream has set `foreign_keys`. */
   readonly restrictsDrop?: true;
 }
 
@@ -448,13 +448,9 @@ export class Stream {
    * pool, so it must not change child rows unless this stream has asked for foreign keys.
    */
   executeAlone(statement: BoundSql): Series<Output> {
-    const isRestricted =
-      statement.sql.kind === 'write' &&
-      this.isAutocommit &&
-      firstKeyword(statement.sql) === 'DROP' &&
-      this.#client.hasLibsqlDefaults &&
-      hasDefaultForeignKeys(this.#pragmas);
-    return this.execute(isRestricted ? { ...statement, restrictsDrop: true } : statement);
+    const isDrop =
+      statement.sql.kind === 'write' && this.isAutocommit && firstKeyword(statement.sql) === 'DROP';
+    return this.execute(isDrop ? { ...statement, restrictsDrop: true } : statement);
   }
 
   /**
@@ -907,8 +903,12 @@ export class Stream {
     { atomic = false, hasUserLevel = false, changesFrom = 'stream' }: SendOptions = {},
   ): Promise<DataReply> {
     const translation = this.#client.inSlices(this.#translateAll(bound, changesFrom));
+    const restrictsDrop =
+      bound.some(isRestricted) &&
+      this.#client.hasLibsqlDefaults &&
+      hasDefaultForeignKeys(this.#pragmas);
     return andThen(translation, (sql) =>
-      this.#sendSql(kind, sql, atomic, hasUserLevel, bound.at(-1)?.restrictsDrop),
+      this.#sendSql(kind, sql, atomic, hasUserLevel, restrictsDrop || undefined),
     );
   }
 
@@ -945,6 +945,8 @@ export class Stream {
     return reply;
   }
 }
+
+const isRestricted = ({ restrictsDrop }: BoundSql): boolean => restrictsDrop === true;
 
 const onlyOutputOf = (results: readonly Output[] | Failure): Output =>
   results instanceof Failure ? results : (results[0] ?? emptyOutput);

@@ -139,10 +139,10 @@ const run = async (
   revision?: number,
 ): Promise<AcceptedReply> => {
   const { request, options, caller } = running;
-  const { claim, foreignKeys } = request;
+  const { claim, foreignKeys, restrictsDrop } = request;
   const statements = {
     // In Hrana a failed statement undoes only what it would undo in SQLite.
-    command: await commandOf(caller, sql, { transaction: !isHrana(options) }),
+    command: await commandOf(caller, sql, { transaction: !isHrana(options), restrictsDrop }),
     frees: sql.frees,
     render: options.render,
     ...timeoutsOf(running, sql, running.checkAccess()),

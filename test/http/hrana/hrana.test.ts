@@ -483,6 +483,56 @@ test('a lone DROP TABLE changes child rows only on a stream that has turned fore
   }
 });
 
+test('a script or batch that rebuilds a table loses no child rows, unless it sets foreign_keys', async (context) => {
+  const { connect } = await open(context, '');
+  const create = (name: string): string => `CREATE TABLE ${name}(id INTEGER PRIMARY KEY)`;
+  const copy = [create('fresh'), 'INSERT INTO fresh SELECT * FROM p'];
+  const [drop, rename] = ['DROP TABLE IF EXISTS main."P"', 'alter table fresh rename to [p]'];
+  const rebuild = [...copy, drop, rename];
+  const script = (texts: readonly string[]) => ({ type: 'sequence', sql: texts.join(';') });
+  const forms = {
+    'closing script': (texts: readonly string[]) => [script(texts), close],
+    script: (texts: readonly string[]) => [script(texts)],
+    batch: (texts: readonly string[]) => [
+      { type: 'batch', batch: { steps: texts.map((sql) => ({ stmt: { sql } })) } },
+    ],
+  };
+  const setUp = script([
+    'PRAGMA foreign_keys=OFF',
+    ...['p', 'c', 'fresh', 'old', 'other'].map((name) => `DROP TABLE IF EXISTS ${name}`),
+    create('p'),
+    create('other'),
+    'CREATE TABLE c(p REFERENCES p ON DELETE CASCADE)',
+    'INSERT INTO p VALUES (1); INSERT INTO c VALUES (1)',
+  ]);
+  const refusal = 'SQLITE_AUTH 1';
+  for (const [expected, ...texts] of [
+    [refusal, 'PRAGMA defer_foreign_keys=ON', ...rebuild, 'PRAGMA defer_foreign_keys=OFF'],
+    [refusal, ...copy, drop, 'PRAGMA legacy_alter_table=ON', rename],
+    [refusal, 'BEGIN', ...copy, drop, 'COMMIT', rename],
+    [refusal, ...copy, drop, 'BEGIN', rename, 'COMMIT'],
+    [refusal, ...rebuild, 'PRAGMA foreign_keys=ON'],
+    [refusal, 'CREATE TABLE old AS SELECT * FROM p', drop, create('p'), 'DROP TABLE old'],
+    [refusal, 'ALTER TABLE p RENAME TO old', create('p'), 'INSERT INTO p SELECT * FROM old', 'DROP TABLE old'],
+    [refusal, drop, create('IF NOT EXISTS p')],
+    ['ok 1', 'PRAGMA foreign_keys=OFF', ...rebuild],
+    ['ok 0', 'PRAGMA foreign_keys=ON', ...rebuild],
+    ['ok 0', 'DELETE FROM c', ...rebuild],
+    ['ok 0', drop, 'DROP TABLE other'],
+    ['ok 0', drop, 'DROP TABLE c', create('p'), create('c')],
+    ['ok 0', create('fresh'), 'DROP TABLE other', 'ALTER TABLE fresh RENAME TO other', drop],
+  ] as const) {
+    for (const [form, requestsOf] of Object.entries(forms)) {
+      assert.deepEqual(codesOf(await connect().send(setUp)), ['ok']);
+      const db = connect();
+      const [code] = codesOf(await db.send(...requestsOf(texts)));
+      if (db.baton !== null) await db.send(close);
+      const children = await connect().value('SELECT count(*) FROM c');
+      assert.equal(`${code} ${String(children)}`, expected, `${form}: ${texts.join('; ')}`);
+    }
+  }
+});
+
 test("describe sees a transaction's tables and runs nothing", async (context) => {
   const { db } = await open(context);
   await db.run('BEGIN', 'CREATE TABLE fresh(a BigInt, b)');

@@ -12,7 +12,7 @@ import { jsonOption } from '#cli/options.ts';
 import { readPrivateText } from '#data-directory/node-files.ts';
 import { systemEffects } from '#io/effects.ts';
 import { formatTable } from '#text/table.ts';
-import { resolveAuthFile, userCommand } from './auth-file-edit.ts';
+import { parseUsers, resolveAuthFile, userCommand } from './auth-file-edit.ts';
 import { warnOfRefusedViews } from './rule-warnings.ts';
 import { openUserStore } from './user-store.ts';
 
@@ -87,10 +87,13 @@ const list = userCommand('list')
 const check = userCommand('check')
   .description('validate the auth file')
   .addHelpText('after', '\nExample: stockade user check --config /var/lib/stockade/node/node.yaml')
-  .action((options) => {
+  .action(async (options) => {
     const { path, rules = defaultRules } = resolveAuthFile(options);
     const text = readPrivateText(path, systemEffects.files);
     const users = [...parseAuthFile(text, rules, path).values()];
+    // The file can be checked without its node.
+    const store = await openUserStore(options).catch(() => undefined);
+    await warnOfRefusedViews(parseUsers(text), store?.node);
     for (const warning of users.flatMap((user) => warningsFor(user, Date.now()))) {
       process.stderr.write(`${warning}\n`);
     }

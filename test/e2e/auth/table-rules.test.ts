@@ -94,8 +94,9 @@ test('a user with only views is restricted, and uses the shell', async () => {
     'CREATE VIEW countries AS SELECT id, TRUE AS known FROM customers',
   ]);
   assert.match(await shell('SELECT * FROM countries'), /write 1 and 0/);
-  assert.match(
-    (await user('list')).stderr,
-    /warning: analyst: the view countries cannot be granted.*write 1 and 0/,
-  );
+  for (const command of ['list', 'check'])
+    assert.match(
+      (await user(command)).stderr,
+      /warning: analyst: the view countries cannot be granted.*write 1 and 0/,
+    );
 });

@@ -13,6 +13,10 @@ export const needsNoPermission = ({ event, by }: AuditEvent): boolean =>
 export const isAboutReads = ({ event, action }: AuditEvent): boolean =>
   event === 'read' || (event === 'lost' && action === 'read');
 
+/** Cuts a text to `charactersMax`, of which the last is then `…`. */
+export const shortened = (text: string, charactersMax: number): string =>
+  text.length <= charactersMax ? text : `${text.slice(0, charactersMax - 1)}…`;
+
 const windowMs = 10_000;
 const keysMaxDefault = 10_000;
 /** Distinct denials per group and window. The rest share one line. */
@@ -76,7 +80,7 @@ export class EventAggregator {
       aggregate.count += 1;
       return;
     }
-    const action = original.action?.slice(0, actionCharactersMax);
+    const action = original.action && shortened(original.action, actionCharactersMax);
     const event = action === undefined ? original : { ...original, action };
     this.#aggregates.set(key, { event, group, sinceMs: this.#nowMs(), count: 0 });
     this.#adjustGroupSize(group, 1);

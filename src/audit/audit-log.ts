@@ -10,7 +10,7 @@ import { createOutputBudget } from '#ipc/child-output.ts';
 import { ThreadClient } from '#ipc/thread.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import type { AuditEvent } from './audit-event.ts';
+import { type AuditEvent, shortened } from './audit-event.ts';
 import type { AuditService, AuditThreadOptions, AuditWriteResult } from './audit-thread.ts';
 import type { AuditPosition } from './audit-writer.ts';
 import { type ChainHead, emptyHead } from './chain.ts';
@@ -66,7 +66,7 @@ export const createChildRecorder = (audit: Pick<AuditLog, 'record' | 'countDropp
     const mayWrite = budgets.get(event.event);
     if (mayWrite === undefined) throw new ForbiddenCall('only the node records this kind of event');
     const line = JSON.stringify(event, (_key, value: unknown) =>
-      typeof value === 'string' ? value.slice(0, fieldLengthMax) : value,
+      typeof value === 'string' ? shortened(value, fieldLengthMax) : value,
     );
     if (mayWrite(line.length))
       return new Promise((reply) => audit.record([JSON.parse(line)], reply));

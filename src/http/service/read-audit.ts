@@ -6,6 +6,7 @@
 import { type AuditEvent, EventAggregator } from '#audit/audit-event.ts';
 import { credentialIdOf } from '#auth/principal.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
+import { foldCase } from '#sql/names.ts';
 import type { Caller } from './caller.ts';
 import { redactSql, withoutRecordedError } from './running-requests.ts';
 
@@ -15,6 +16,19 @@ const textsPerRequestMax = 100;
 /** Bounds the memory for counting repeats. */
 const distinctReadsMax = 1000;
 const flushIntervalMs = 1000;
+
+/** Any user can name many of these, as pragmas or as aliases. */
+const builtInName = /^(?:pragma_|sqlite_(?!(?:master|sequence|stat[14])$))/i;
+
+/**
+ * The audit log cuts a long list. So real tables come first, and each only once, however a statement
+ * spells it.
+ */
+const listOf = (tables: readonly string[]): string => {
+  const byName = new Map(tables.map((name) => [foldCase(name), name]));
+  const isBuiltIn = (name: string): number => Number(builtInName.test(name));
+  return [...byName.values()].sort((a, b) => isBuiltIn(a) - isBuiltIn(b)).join();
+};
 
 export class ReadAudit {
   readonly #aggregator: EventAggregator;
@@ -76,7 +90,7 @@ export class ReadAudit {
       user,
       ...(token !== '' && { token }),
       address,
-      tables: [...new Set(tables)].join(),
+      tables: listOf(tables),
       ...description,
     };
     this.#timer ??= setInterval(() => this.#aggregator.flush(), flushIntervalMs).unref();

@@ -7,7 +7,7 @@
 //
 // A view in a subquery looks for a name in the outer query if it does not have that name itself.
 // That matters only for TRUE and FALSE, which SQLite takes for constants once it has found no such
-// column. Any other unknown name makes the view invalid, and it sees no outer WITH or WINDOW clause.
+// column. Any other unknown name makes the view invalid. Outer WITH and WINDOW clauses are hidden.
 //
 // A migration can replace a view, so each version of the schema decides again which grants apply.
 

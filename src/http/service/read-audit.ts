@@ -21,8 +21,8 @@ const flushIntervalMs = 1000;
 const builtInName = /^(?:pragma_|sqlite_(?!(?:master|sequence|stat[14])$))/i;
 
 /**
- * The audit log cuts a long list. So real tables come first, and each only once, however a statement
- * spells it.
+ * The audit log cuts a long list. So real tables come first, and each only once, however it is
+ * spelled.
  */
 const listOf = (tables: readonly string[]): string => {
   const byName = new Map(tables.map((name) => [foldCase(name), name]));

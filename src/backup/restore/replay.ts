@@ -5,6 +5,7 @@ import { fetchChunks } from '#backup/fetch-backup.ts';
 import type { SqliteJob, StartSqliteJob } from '#backup/sqlite/sqlite-job.ts';
 import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
 import { type Manifest, readManifest } from '#backup/store/object-names.ts';
+import type { UndoRequest } from '#backup/undo/report.ts';
 import type { FileContent } from '#db/backup/backup-state.ts';
 import { CodedError } from '#errors.ts';
 import type { NodeEffects } from '#io/effects.ts';
@@ -109,14 +110,14 @@ export const restoreDatabase = async (
  * Leaves the database of a plan at the path of a new job. Returns the content of the backup, and
  * where the replay has ended.
  *
- * @param undoIndexes the entries whose changes the job records for an undo, ascending
+ * @param undo makes the job record the changes that it reverses
  * @throws CodedError as {@link restoreDatabase}
  */
 export const replayInJob = async (
   job: SqliteJob,
   plan: RestorePlan,
   options: ReplayOptions,
-  undoIndexes?: readonly number[],
+  undo?: UndoRequest,
 ) => {
   const { store, identities, effects, onProgress } = options;
   const { lastIndex } = plan;
@@ -129,7 +130,7 @@ export const replayInJob = async (
     effects.files,
     identities,
   );
-  await job.calls.startReplay({ path: job.path, name, index, undoIndexes });
+  await job.calls.startReplay({ path: job.path, name, index, undo });
   let done = 0;
   for await (const entries of readPlannedEntries(options, plan)) {
     for (const batch of batchesOf(entries)) {

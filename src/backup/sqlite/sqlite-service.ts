@@ -1,5 +1,6 @@
 // All that backups, restores and drills do with SQLite. It needs no store, key or socket.
 import { dirname } from 'node:path';
+import type { UndoRequest } from '#backup/undo/report.ts';
 import { UndoRecorder } from '#backup/undo/undo-recorder.ts';
 import { writeScript } from '#backup/undo/write-script.ts';
 import { verifyBackupFile } from '#db/backup/backup-state.ts';
@@ -34,8 +35,8 @@ interface CopyRequest {
 }
 
 interface ReplayRequest extends ReplayBase {
-  /** The entries for `writeUndo`, ascending. */
-  readonly undoIndexes?: readonly number[] | undefined;
+  /** For `writeUndo`. */
+  readonly undo?: UndoRequest | undefined;
 }
 
 interface VerifyRequest {
@@ -74,8 +75,8 @@ export const createSqliteService = (effects: NodeEffects) => {
     /** As {@link verifyBackupFile}. */
     verify: ({ path, isPrivateCopy }: VerifyRequest) => verifyBackupFile(path, isPrivateCopy),
 
-    startReplay: ({ undoIndexes, ...base }: ReplayRequest): void => {
-      recorder = undoIndexes && new UndoRecorder(undoIndexes, files);
+    startReplay: ({ undo, ...base }: ReplayRequest): void => {
+      recorder = undo && new UndoRecorder(undo, files);
       started = new Replayer(base, effects, recorder);
     },
     apply: async (entries: readonly Entry[]): Promise<void> => {

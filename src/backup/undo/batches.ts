@@ -5,7 +5,7 @@
 // `old_N` the value that it gets. The columns have no affinity, so no value is converted.
 import { quoteName } from '#sql/names.ts';
 import { differences, type Reversal } from './net-changes.ts';
-import type { Table } from './schema.ts';
+import type { Table, UniqueKey } from './schema.ts';
 
 export const rowsTable = 'temp.stockade_undo_row';
 
@@ -44,6 +44,8 @@ export const batchesOf = (all: readonly Reversal[]): readonly Batch[] => {
     if (sample === undefined) continue;
     const { table, old, now } = sample;
     const changed = differences(old, now);
+    // All columns of these rows are kept.
+    if (changed.length === 0) continue;
     const lastId = batches.at(-1)?.last ?? 0;
     batches.push({
       first: lastId + 1,
@@ -114,7 +116,10 @@ export const inRange = ({ first, last }: IdRange): string => `s.id BETWEEN ${fir
 
 /** The expressions that are unique for each row of a table with this alias. */
 export const locatorSql = (table: Table, alias: string): readonly string[] =>
-  table.locator.map(({ at, collation }) => {
+  keySql(table, table.locator, alias);
+
+export const keySql = (table: Table, key: UniqueKey, alias: string): readonly string[] =>
+  key.map(({ at, collation }) => {
     const column = `${alias}.${columnSql(table, at)}`;
     return collation === undefined ? column : `${column} COLLATE ${quoteName(collation)}`;
   });

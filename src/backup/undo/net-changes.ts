@@ -3,6 +3,7 @@
 // taken a key, and have the same values.
 import { isDeepStrictEqual } from 'node:util';
 import type { Engine } from '#db/sqlite/connection.ts';
+import type { KeptColumns } from './kept-columns.ts';
 import { keyText, parentKeyText } from './keys.ts';
 import { cannotUndo } from './report.ts';
 import type { ChangedRow, Row } from './row-finder.ts';
@@ -15,11 +16,15 @@ export interface Reversal {
   readonly index: number;
   readonly now: Row | undefined;
   readonly old: Row | undefined;
+  /** The kept columns that still have the value of a chosen entry. `old` then has it too. */
+  readonly kept?: readonly number[];
 }
 
 export interface Conflict {
   readonly reversal: Reversal;
   readonly reason: string;
+  /** If two updates conflict: the columns that the undo would restore, and those of both. */
+  readonly columns?: { readonly undone: readonly string[]; readonly contested: readonly string[] };
 }
 
 /** The changed rows are held in memory. */
@@ -42,6 +47,18 @@ export class NetChanges {
   /** The last entry of others whose rows are not known. */
   #uncomparedIndex: number | undefined;
   #heldBytes = 0;
+  readonly #kept: KeptColumns;
+  /** By name, even if none of their rows is left to reverse. */
+  readonly #changedTables = new Set<string>();
+
+  constructor(kept: KeptColumns) {
+    this.#kept = kept;
+  }
+
+  /** The tables that the chosen entries have changed. */
+  changedTables({ tables }: Schema): readonly Table[] {
+    return [...tables.values()].filter(({ name }) => this.#changedTables.has(name));
+  }
 
   /** The first chosen entry whose changes to this table are still to be reversed. */
   firstIndexIn(table: string): number | undefined {
@@ -60,6 +77,7 @@ export class NetChanges {
 
   /** Adds the rows of an entry that is to be undone. @throws CodedError `safety_check` */
   addChosen(index: number, table: Table, rows: ReadonlyMap<string, ChangedRow>): void {
+    if (rows.size > 0) this.#changedTables.add(table.name);
     for (const [identity, { before, after }] of rows) {
       this.#catchUp(table, identity, before);
       const earlier = this.#reversals.get(table.name)?.get(identity);
@@ -119,7 +137,10 @@ export class NetChanges {
     });
   }
 
-  /** What can be reversed as far as the history shows, and what cannot. */
+  /**
+   * What can be reversed as far as the history shows, and what cannot. An update of only kept
+   * columns is among the former, and changes nothing.
+   */
   result(
     { foreignKeys }: Schema,
     engine: Engine,
@@ -130,7 +151,7 @@ export class NetChanges {
       const links = foreignKeys.filter(({ child }) => child.table.name === name);
       for (const reversal of rows.values()) {
         const reason = this.#findReusedKey(reversal, links, engine);
-        if (reason === undefined) reversals.push(reversal);
+        if (reason === undefined) reversals.push(this.#kept.without(reversal));
         else conflicts.push({ reversal, reason });
       }
     }
@@ -148,18 +169,25 @@ export class NetChanges {
     const reversal = this.#reversals.get(table.name)?.get(identity);
     if (reversal === undefined) return;
     const changed = differences(row.before, row.after);
-    const contested = differences(reversal.old, reversal.now).filter((at) => changed.includes(at));
+    const undone = differences(this.#kept.without(reversal).old, reversal.now);
+    const contested = undone.filter((at) => changed.includes(at));
     if (contested.length === 0) {
       const old = reversal.old?.map((value, at) =>
         changed.includes(at) ? (row.after?.[at] ?? value) : value,
       );
-      this.#set(table, identity, { ...reversal, old, now: row.after });
+      // If only kept columns differ, the row may even be deleted.
+      const isSettled =
+        undone.length === 0 && (row.after === undefined || isDeepStrictEqual(old, row.after));
+      this.#set(table, identity, isSettled ? undefined : { ...reversal, old, now: row.after });
       return;
     }
-    const names = contested.map((at) => table.columns[at]).join(', ');
-    const action = row.after === undefined ? 'deleted it' : `changed ${names}`;
+    const nameOf = (at: number): string => table.columns[at] ?? '';
+    const columns = { undone: undone.map(nameOf), contested: contested.map(nameOf) };
+    const action =
+      row.after === undefined ? 'deleted it' : `changed ${columns.contested.join(', ')}`;
     const reason = `entry ${index} has ${row.before === undefined ? 'reused its key' : action}`;
-    this.#conflicts.push({ reversal, reason });
+    const areUpdates = ![reversal.old, row.before, row.after].includes(undefined);
+    this.#conflicts.push({ reversal, reason, ...(areUpdates && { columns }) });
     // If a chosen entry changes the row again, that change can be reversed by itself.
     this.#set(table, identity, undefined);
   }

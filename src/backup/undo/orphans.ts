@@ -6,6 +6,8 @@ import { type Batch, joinedRows, locatorSql, tableSql } from './batches.ts';
 import { type ForeignKey, type KeyColumns, positionsOf } from './schema.ts';
 
 export interface OrphanCheck {
+  /** One of the batches that it checks. Any others have the same table, and insert no row. */
+  readonly batch: Batch;
   /** Statements to run before any row changes. */
   readonly preparation: readonly string[];
   /** Afterwards, selects the IDs of the reversals that have left an orphan. */
@@ -21,7 +23,9 @@ export const orphanChecks = (
     const children = batches.filter((one) => one.action !== 'delete' && changes(one, key.child));
     const parents = batches.filter((one) => one.action !== 'insert' && changes(one, key.parent));
     const checks = children.map((batch) => checkOfChildren(batch, key));
-    return parents.length === 0 ? checks : [...checks, checkOfParents(parents, key, number)];
+    const [batch] = parents;
+    if (batch === undefined) return checks;
+    return [...checks, { batch, ...checkOfParents(parents, key, number) }];
   });
 
 /** A generated column may change with any other. */
@@ -30,6 +34,7 @@ const changes = ({ table, changed }: Batch, columns: KeyColumns): boolean =>
   positionsOf(columns).some((at) => at < 0 || changed.includes(at));
 
 const checkOfChildren = (batch: Batch, key: ForeignKey): OrphanCheck => ({
+  batch,
   preparation: [],
   query: `SELECT s.id FROM ${joinedRows(batch)}\n  WHERE ${isOrphan('t', key)}`,
   reason: `its parent in ${key.parent.table.name} is missing`,
@@ -40,7 +45,7 @@ const checkOfParents = (
   batches: readonly Batch[],
   key: ForeignKey,
   number: number,
-): OrphanCheck => {
+): Omit<OrphanCheck, 'batch'> => {
   const { child, parent } = key;
   const noted = `temp.stockade_undo_child_${number}`;
   const locator = locatorSql(child.table, 'c').join(', ');

@@ -1,8 +1,15 @@
-// What the SQLite job of an undo tells its parent: a report, or why it refuses.
+// What the SQLite job of an undo is asked, and what it tells its parent: a report, or a refusal.
 import * as Type from 'typebox';
 import { CodedError } from '#errors.ts';
 import { fields, flag, type Message, text, texts } from '#json/message-shape.ts';
 import { count } from '#json/shapes.ts';
+
+export interface UndoRequest {
+  /** The entries to undo, ascending. */
+  readonly indexes: readonly number[];
+  /** See `KeptColumns`. */
+  readonly keptColumns: readonly string[];
+}
 
 /** Further conflicts are only counted, so that a report fits one message. */
 export const listedConflictsMax = 10_000;
@@ -17,6 +24,10 @@ export const undoReportSchema = fields({
   conflictCount: count(),
   /** The conflicts that are not rows: each describes what could not be compared or reversed. */
   untracked: texts,
+  /** The number of rows that keep the value of a chosen entry, by kept column. */
+  kept: Type.Array(fields({ table: text, column: text, rows: count() })),
+  /** Columns that would resolve conflicts if they were kept too. */
+  suggestedColumns: texts,
   /** Full-text indexes that differ from their content, both with and without the script. */
   staleIndexes: texts,
   /** The script is too long for one write request; see docs/internals/formats/load.md. */
@@ -28,5 +39,5 @@ export type UndoReport = Message<typeof undoReportSchema>;
 /** The error for writes that cannot be reversed exactly. `index` is the first of them. */
 export const cannotUndo = (index: number, reason: string): CodedError =>
   new CodedError('safety_check', `entry ${index} cannot be undone: ${reason}`, {
-    hint: `Leave it out with --except ${index}, or get the earlier data with: stockade restore --before ${index} --output FILE.`,
+    hint: `Leave it out with --except ${index}, or copy rows or a column back from: stockade restore --before ${index} --output FILE. See "Copy data back" in docs/guides/undo.md.`,
   });

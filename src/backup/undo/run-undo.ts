@@ -17,6 +17,8 @@ export interface UndoChoice {
   readonly indexes: readonly number[];
   readonly conditions: WriteConditions;
   readonly except: readonly number[];
+  /** See `KeptColumns`. */
+  readonly keptColumns: readonly string[];
 }
 
 interface ChosenWrites {
@@ -58,7 +60,8 @@ export const runUndo = async (
   const backup = newest.run.backups.findLast(({ index }) => index < firstIndex);
   if (backup === undefined) throw outOfReach(firstIndex, 'the store has no backup from before it');
   await using job = options.startSqlite({ directory: `${options.path}.replay` });
-  const { end } = await replayInJob(job, { ...newest, backup }, options, chosen.indexes);
+  const request = { indexes: chosen.indexes, keptColumns: choice.keptColumns };
+  const { end } = await replayInJob(job, { ...newest, backup }, options, request);
   const report = await job.calls.writeUndo(job.path);
   await job.moveResult(options.path);
   return { ...chosen, replay: { ...end, report } };

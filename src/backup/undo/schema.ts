@@ -82,6 +82,10 @@ export const readSchema = (engine: Engine): Schema => {
   };
 };
 
+/** The columns by which messages name a row. */
+export const shownKeyOf = ({ primaryKey, identity }: Table): readonly number[] =>
+  primaryKey.length > 0 ? primaryKey : identity;
+
 /** The positions of a key's columns in a row; -1 for a generated column. */
 export const positionsOf = ({ table, names }: KeyColumns): readonly number[] =>
   names.map((name) => table.columns.findIndex((column) => foldCase(column) === foldCase(name)));

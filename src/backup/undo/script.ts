@@ -2,10 +2,9 @@
 // while triggers and foreign keys are off, and check for orphans. Any failure undoes them all.
 //
 // Names and values may be an attacker's. They are always quoted, and never appear in a comment.
-import { exactLiteral } from '#db/backup/dump-sql.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
 import type { StoredObject } from '#db/sqlite/schema-objects.ts';
-import { foldCase, quoteName } from '#sql/names.ts';
+import { quoteName } from '#sql/names.ts';
 import { scriptStatementOf } from '#sql/split-sql.ts';
 import {
   type Batch,
@@ -20,20 +19,20 @@ import {
   tableSql,
   tablesIn,
 } from './batches.ts';
+import {
+  guardDefinitions,
+  keyGuards,
+  orphanGuard,
+  type RowGuard,
+  schemaGuard,
+  valuesGuard,
+} from './guards.ts';
 import { orphanChecks } from './orphans.ts';
 import type { Schema, Table } from './schema.ts';
 import { indexTriggersOn, triggersOn } from './virtual-tables.ts';
 
 /** One statement, without its semicolon. The variants let a trial find the rows that fail it. */
-export type Step = { readonly kind: 'plain'; readonly sql: string } | RowsStep | GuardStep;
-
-/** It fails if `query` selects the ID of a reversal, which then conflicts for this `reason`. */
-interface GuardStep {
-  readonly kind: 'guard';
-  readonly sql: string;
-  readonly query: string;
-  readonly reason: string;
-}
+export type Step = { readonly kind: 'plain'; readonly sql: string } | RowsStep | RowGuard;
 
 /** What a script does. */
 export interface UndoPlan {
@@ -83,7 +82,7 @@ export function* scriptSteps(
     .filter((own) => !own.every(staysOn))
     .flat();
 
-  yield* plain([createGuardTable, schemaGuard(tables, engine)]);
+  yield* plain([...guardDefinitions, ...tables.map((table) => schemaGuard(table, engine))]);
   yield* plain(fillStatements(batches));
   yield* having('delete', 'update', 'reinsert').map(valuesGuard);
   yield* plain(checks.flatMap(({ preparation }) => preparation));
@@ -93,12 +92,13 @@ export function* scriptSteps(
   yield* plain(having('reinsert').map(copyUnchangedValues));
   yield* having('delete', 'reinsert').map(deleteRows);
   yield* having('update').map(updateRows);
-  yield* having('reinsert').map(insertRows);
-  yield* plain(having('insert').filter(mayMoveRowids).map(moveTakenRowids));
-  yield* having('insert').map(insertRows);
+  for (const batch of [...having('reinsert'), ...having('insert')]) {
+    if (mayMoveRowids(batch)) yield* plain([moveTakenRowids(batch)]);
+    yield* keyGuards(batch);
+    yield insertRows(batch);
+  }
 
-  for (const { query, reason } of checks)
-    yield { kind: 'guard', query, reason, sql: guard('orphan', query) };
+  yield* checks.map(orphanGuard);
   yield* plain(triggers.filter(staysOn).map(dropTrigger));
   yield* plain(triggers.map(({ sql }) => scriptStatementOf(sql).replace(/;\n$/, '')));
 }
@@ -113,49 +113,6 @@ export const mayMoveRowids = ({ action, table }: Batch): boolean =>
 function* plain(statements: Iterable<string>): Generator<Step> {
   for (const sql of statements) yield { kind: 'plain', sql };
 }
-
-/** RAISE works only in a trigger. A failed CHECK reports its name, which serves as the message. */
-const guardMessages = {
-  definition: 'a table or trigger has changed since the file was written',
-  value: 'a row has changed since the file was written',
-  orphan: 'a row would be left without its parent',
-};
-
-const guardTable = 'temp.stockade_undo_guard';
-
-const guardColumns = Object.entries(guardMessages).map(
-  ([name, message]) =>
-    `\n  ${name} CONSTRAINT "${message}; run stockade undo again" CHECK (NOT ${name})`,
-);
-
-const createGuardTable = `CREATE TABLE ${guardTable}(${guardColumns.join()})`;
-
-/** A statement that fails if the query has a row. */
-const guard = (name: keyof typeof guardMessages, query: string): string =>
-  `INSERT INTO ${guardTable}(${name}) SELECT EXISTS (\n  ${query})`;
-
-/** It covers the changed tables, their triggers, and the tables that refer to them. */
-const schemaGuard = (tables: readonly Table[], engine: Engine): string => {
-  const names = tables.map(({ name }) => exactLiteral(foldCase(name))).join(', ');
-  const definitions = `SELECT group_concat(o.sql, char(10) ORDER BY o.type, o.name) FROM sqlite_schema AS o
-  WHERE o.type IN ('table', 'trigger') AND (lower(o.tbl_name) IN (${names})
-    OR EXISTS (SELECT 1 FROM pragma_foreign_key_list(o.name) AS k WHERE lower(k."table") IN (${names})))`;
-  const expected = exactLiteral(engine.value(definitions));
-  return guard('definition', `SELECT 1 WHERE (${definitions}) IS NOT\n${expected}`);
-};
-
-/** By itself, SQLite would take 1 for 1.0, and in a NOCASE column 'a' for 'A'. */
-const valuesGuard = (batch: Batch): GuardStep => {
-  const { table, compared } = batch;
-  const exactly = (values: readonly string[]): string =>
-    `(${values.map((value) => `typeof(${value}), +${value} COLLATE BINARY`).join(', ')})`;
-  const query = `SELECT s.id FROM ${rowsTable} AS s WHERE ${inRange(batch)} AND NOT EXISTS (
-    SELECT 1 FROM ${tableSql(table)} AS t WHERE ${isItsRow(batch)}
-    AND ${exactly(compared.map((at) => `t.${columnSql(table, at)}`))}
-    IS ${exactly(compared.map((at) => `s.now_${at}`))})`;
-  const reason = 'it has changed in an entry that could not be compared';
-  return { kind: 'guard', query, reason, sql: guard('value', query) };
-};
 
 const dropTrigger = ({ name }: StoredObject): string => `DROP TRIGGER main.${quoteName(name)}`;
 

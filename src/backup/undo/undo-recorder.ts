@@ -11,8 +11,9 @@ import type { FileSystem } from '#io/file-system.ts';
 import { isLoadStep } from '#protocol/load-step.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/types.ts';
+import { KeptColumns } from './kept-columns.ts';
 import { NetChanges } from './net-changes.ts';
-import { cannotUndo } from './report.ts';
+import { cannotUndo, type UndoRequest } from './report.ts';
 import { type EntryChanges, RowFinder } from './row-finder.ts';
 import { readSchema, type Schema } from './schema.ts';
 import { findUntrackedEffect } from './virtual-tables.ts';
@@ -28,7 +29,8 @@ const tooManyRows = `changes more rows than can be compared (${changedBytesMax /
 
 export class UndoRecorder implements ReplayObserver {
   readonly firstIndex: number;
-  readonly changes = new NetChanges();
+  readonly kept: KeptColumns;
+  readonly changes: NetChanges;
   readonly keptWrites: KeptWrite[] = [];
   /** The chosen entries that wrote to each table whose rows cannot be seen, ascending. */
   readonly #untrackedWrites = new Map<string, Set<number>>();
@@ -38,10 +40,11 @@ export class UndoRecorder implements ReplayObserver {
   readonly #files: FileSystem;
   #generation: Generation | undefined;
 
-  /** @param indexes the entries to undo, ascending */
-  constructor(indexes: readonly number[], files: FileSystem) {
+  constructor({ indexes, keptColumns }: UndoRequest, files: FileSystem) {
     invariant(indexes[0] !== undefined, 'an undo has an entry');
     this.firstIndex = indexes[0];
+    this.kept = new KeptColumns(keptColumns);
+    this.changes = new NetChanges(this.kept);
     this.#chosen = new Set(indexes);
     this.#files = files;
   }

@@ -10,9 +10,10 @@ import type { NodeEffects } from '#io/effects.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { readChunks } from '#io/large-file.ts';
 import { type Batch, batchesOf, countActions, tablesIn } from './batches.ts';
+import { suggestColumns } from './kept-columns.ts';
 import { type Conflict, withoutConflicts } from './net-changes.ts';
 import { cannotUndo, listedConflictsMax, type UndoReport } from './report.ts';
-import { readSchema, type Schema, type Table } from './schema.ts';
+import { readSchema, type Schema, shownKeyOf, type Table } from './schema.ts';
 import { scriptSteps, scriptText, type UndoPlan } from './script.ts';
 import { type TrialResult, tryScript } from './trial.ts';
 import type { UndoRecorder } from './undo-recorder.ts';
@@ -44,7 +45,13 @@ export const writeScript = (
   using functions = defineDeterministicFunctions(engine);
   functions.startEntry(clock.wallMs(), random.bytes(seedBytes));
   const schema = readSchema(engine);
-  const { plan, conflicts, untracked, staleIndexes } = separateConflicts(engine, recorder, schema);
+  const changed = recorder.changes.changedTables(schema);
+  recorder.kept.check(changed, schema);
+  const { plan, reversals, conflicts, untracked, staleIndexes } = separateConflicts(
+    engine,
+    recorder,
+    schema,
+  );
   const { batches } = plan;
   const scriptPath = `${path}.sql`;
   const { request } = saveAndPlan(scriptPath, scriptText(scriptSteps(plan, schema, engine)), files);
@@ -57,6 +64,8 @@ export const writeScript = (
     conflicts: conflicts.slice(0, listedConflictsMax).map(describeConflict),
     conflictCount: conflicts.length,
     untracked: [...untracked, ...recorder.untracked].slice(0, listedConflictsMax),
+    kept: recorder.kept.count(changed, reversals),
+    suggestedColumns: suggestColumns(conflicts, changed, schema),
     staleIndexes,
     isLongLoad: request === undefined,
   };
@@ -83,7 +92,7 @@ const separateConflicts = (
         ),
         ...changes.findUncomparedKeys(reversals, schema),
       ];
-      return { plan, conflicts, untracked, staleIndexes: result.stillStale };
+      return { plan, reversals, conflicts, untracked, staleIndexes: result.stillStale };
     }
     if (result.kind === 'index-fails') {
       invariant(!indexErrors.has(result.table.name), 'a trigger that is off does not fail');
@@ -150,8 +159,9 @@ const saveAndPlan = (path: string, chunks: Iterable<string>, files: FileSystem) 
 };
 
 const describeConflict = ({ reversal: { index, table, old, now }, reason }: Conflict) => {
-  const positions = table.primaryKey.length > 0 ? table.primaryKey : table.identity;
-  const key = positions.map((at) => `${table.columns[at]} = ${(old ?? now)?.[at]}`).join(', ');
+  const key = shownKeyOf(table)
+    .map((at) => `${table.columns[at]} = ${(old ?? now)?.[at]}`)
+    .join(', ');
   return { index, table: shortened(table.name), key: shortened(key), reason: shortened(reason) };
 };
 

@@ -13,13 +13,13 @@ import { withTemporaryFile } from './verified-download.ts';
 /** Returns to the start of the line, and clears it. */
 const clearLine = '\r\u001b[K';
 
-/** A terminal gets a bar, and a log gets a line every second. */
+/** A terminal gets a bar, and a log gets a line every 30 seconds. */
 const createProgressBar = () => {
   const { isTTY } = process.stderr;
   const clear = (): void => {
     if (isTTY) unescaped(process.stderr).write(clearLine);
   };
-  const reporter = new ProgressReporter(isTTY ? 100 : 1000, (line) => {
+  const reporter = new ProgressReporter(isTTY ? 100 : 30_000, (line) => {
     clear();
     process.stderr.write(isTTY ? line : `${line}\n`);
   });

@@ -19,6 +19,11 @@ const addIndexes = (text: string, earlier: readonly number[] = []): readonly num
   ...splitList(text).map(integerIn(1)),
 ];
 
+const addNames = (text: string, earlier: readonly string[] = []): readonly string[] => [
+  ...earlier,
+  ...splitList(text),
+];
+
 export const undoCommand = archiveCommand('undo')
   .description('write the SQL that reverses some writes, and keeps all others')
   .argument(
@@ -29,13 +34,19 @@ export const undoCommand = archiveCommand('undo')
   .requiredOption('--output <FILE>', 'the SQL file to write (- for standard output)')
   .option('--force', 'replace that file')
   .option('--except <INDEXES>', 'keep these entries (comma-separated)', addIndexes)
+  .option(
+    '--keep-columns <NAMES>',
+    'in an update, neither compare nor restore these columns, such as updated_at (comma-separated)',
+    addNames,
+  )
   .option('--skip-conflicts', 'leave out the rows that conflict, and what cannot be tracked')
   .option('--skip-partial', 'leave out the entries that match the filters only in part')
   .addHelpText('after', '\nExample: stockade undo 812 --store backups.json --output undo.sql')
   .action((named, options, command) => {
     const { since, until, user, token, address, text, cluster, timeline, output } = options;
     const conditions = { since, until, user, token, address, text };
-    const choice = { indexes: named ?? [], conditions, except: options.except ?? [] };
+    const { except = [], keepColumns: keptColumns = [] } = options;
+    const choice = { indexes: named ?? [], conditions, except, keptColumns };
     // An empty variable in a script must not choose every write.
     const hasFilter = Object.values(conditions).some((value) => (value ?? '') !== '');
     const hasIndexes = choice.indexes.length > 0;
@@ -61,6 +72,9 @@ export const undoCommand = archiveCommand('undo')
 const longLoadWarning =
   'warning: this will be a long load. Other writes will wait or fail while it runs, and consumers of changes will get a gap.';
 
+const keptColumnsWarning =
+  'version counters and caches that depend on kept columns will not notice the undo';
+
 const showResult = (
   { indexes, partial, untraced, replay }: UndoResult,
   out: NodeJS.WriteStream,
@@ -82,6 +96,9 @@ const showResult = (
     [name, inserts, updates, deletes].map(String),
   );
   if (rows.length > 0) out.write(formatTable([['TABLE', 'INSERT', 'UPDATE', 'DELETE'], ...rows]));
+  for (const { table, column, rows: count } of report.kept)
+    out.write(`${table}.${column}: ${count} rows keep the value of an undone write\n`);
+  if (report.kept.length > 0) inform(`warning: ${keptColumnsWarning}`);
 };
 
 const formatConflicts = ({ conflicts, conflictCount }: UndoReport): string => {
@@ -90,10 +107,21 @@ const formatConflicts = ({ conflicts, conflictCount }: UndoReport): string => {
   return `${formatTable([['ENTRY', 'TABLE', 'ROW', 'CONFLICT'], ...rows])}${rest}\n`;
 };
 
+interface SkipOptions {
+  readonly skipPartial?: true;
+  readonly skipConflicts?: true;
+  readonly keepColumns?: readonly string[];
+}
+
+const describeSuggestion = (suggested: readonly string[], kept: readonly string[]): string =>
+  suggested.length === 0
+    ? ''
+    : `Most conflicts are in ${suggested.join(', ')}. If that only records edits, pass --keep-columns ${[...kept, ...suggested].join()}; ${keptColumnsWarning}. `;
+
 /** @throws CodedError if the script is empty, or leaves out what the operator has not agreed to */
 const requireUsable = (
   { partial, replay }: UndoResult,
-  { skipPartial, skipConflicts }: { readonly skipPartial?: true; readonly skipConflicts?: true },
+  { skipPartial, skipConflicts, keepColumns = [] }: SkipOptions,
 ): UndoReport => {
   if (partial.length > 0 && !skipPartial) {
     throw new CodedError('safety_check', 'some entries match only in part; no file was written', {
@@ -111,7 +139,7 @@ const requireUsable = (
       'safety_check',
       'some rows conflict with later writes; no file was written',
       {
-        hint: 'Undo those writes too, or pass --skip-conflicts and correct these rows yourself.',
+        hint: `${describeSuggestion(report.suggestedColumns, keepColumns)}Undo those writes too, or pass --skip-conflicts and correct these rows yourself.`,
       },
     );
   }
@@ -122,6 +150,6 @@ const requireUsable = (
   }
   if (report.tables.length > 0) return report;
   throw new CodedError('not_found', 'there is no row to change; no file was written', {
-    hint: 'The entries changed nothing, or all their rows were skipped.',
+    hint: 'The entries changed nothing, or all their rows were skipped or their columns kept.',
   });
 };

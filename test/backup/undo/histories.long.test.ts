@@ -95,6 +95,8 @@ const writesIn = (group: number, minLength: number): fc.Arbitrary<Write[]> => {
   });
 };
 
+const byThief = { conditions: { user: 'thief' } };
+
 const run = (incident: Incident, user: string, writes: readonly Write[]): void => {
   for (const write of writes) incident.write(write, { user, foreignKeys: true });
 };
@@ -107,6 +109,7 @@ const historiesWith = (otherGroup: number) =>
     chosen: writesIn(0, 2),
     later: writesIn(otherGroup, 1),
     meanwhile: writesIn(otherGroup, 1),
+    kept: fc.subarray(['child.edits', 'parent.added', 'body'], { minLength: 1 }),
     load: fc.constantFrom('short', 'short', 'long'),
   });
 
@@ -181,20 +184,65 @@ const cellsOf = (incident: Incident): ReadonlyMap<string, unknown> => {
   );
 };
 
-test('with writes to the same rows, no later value is lost and no orphan is left', async (t) => {
-  await checkHistories(t, 0, async (incident, { chosen, later, meanwhile, load }) => {
-    run(incident, 'thief', chosen);
-    const damaged = cellsOf(incident);
-    run(incident, 'app', later);
-    const { script, conflicts } = await incident.undo();
-    run(incident, 'app', meanwhile.slice(0, 1));
-    const [state, cells] = [incident.state(), cellsOf(incident)];
-    const error = await incident.apply(script, load);
-    if (error !== '') assert.deepEqual(incident.state(), state);
-    const result = cellsOf(incident);
-    for (const [cell, value] of cells)
-      if (value !== damaged.get(cell)) assert.equal(result.get(cell), value, cell);
-    assert.deepEqual(incident.query('PRAGMA foreign_key_check'), []);
-    return `${conflicts.length > 0 ? 'conflicts' : 'no conflict'}, ${error === '' ? 'applied' : 'a guard failed'}`;
+for (const keepsColumns of [false, true]) {
+  test(`with writes to the same rows${keepsColumns ? ' and kept columns' : ''}, no later value is lost and no orphan is left`, async (t) => {
+    await checkHistories(t, 0, async (incident, { chosen, later, meanwhile, kept, load }) => {
+      run(incident, 'thief', chosen);
+      const damaged = cellsOf(incident);
+      run(incident, 'app', later);
+      const { script, conflicts } = await incident.undo({
+        ...byThief,
+        keptColumns: keepsColumns ? kept : [],
+      });
+      run(incident, 'app', meanwhile.slice(0, 1));
+      const [state, cells] = [incident.state(), cellsOf(incident)];
+      const error = await incident.apply(script, load);
+      if (error !== '') assert.deepEqual(incident.state(), state);
+      const result = cellsOf(incident);
+      for (const [cell, value] of cells)
+        if (value !== damaged.get(cell)) assert.equal(result.get(cell), value, cell);
+      assert.deepEqual(incident.query('PRAGMA foreign_key_check'), []);
+      return `${conflicts.length > 0 ? 'conflicts' : 'no conflict'}, ${error === '' ? 'applied' : 'a guard failed'}`;
+    });
   });
+}
+
+test('kept columns may change at any time, and all others get their earlier values', async (t) => {
+  const outcomes = await checkHistories(
+    t,
+    0,
+    async (incident, { schema, chosen, kept: drawn, load }) => {
+      // With a hidden rowid, a parent that is replaced is another row, which is undone as a whole.
+      const hasOwnKey = /INTEGER PRIMARY|WITHOUT/.test(schema[0] ?? '');
+      const kept = drawn.filter((name) => hasOwnKey || name !== 'parent.added');
+      const columns = kept.map((name) => (name === 'body' ? 'child.body' : name));
+      const before = cellsOf(incident);
+      run(incident, 'thief', chosen);
+      /** It leaves out the rows that the thief has inserted, whose deletion compares all columns. */
+      const editKeptColumns = (remainder: number): void => {
+        for (const [table, name] of columns.map((column) => column.split('.'))) {
+          const ids = [...before.keys()].flatMap((cell) => cell.split(`${table}.v `)[1] ?? []);
+          const rows = `id % 3 = ${remainder} AND id IN (${ids.join()})`;
+          incident.writeAs('app', `UPDATE ${table} SET ${name} = 'edit' WHERE ${rows}`);
+        }
+      };
+      editKeptColumns(0);
+      const {
+        script,
+        conflicts,
+        kept: counts,
+      } = await incident.undo({ ...byThief, keptColumns: kept });
+      editKeptColumns(1);
+      const current = cellsOf(incident);
+      assert.deepEqual(conflicts, []);
+      assert.equal(await incident.apply(script, load), '');
+      const expected = Array.from(before, ([cell, value]) => {
+        const isKept = columns.includes(cell.split(' ')[0] ?? '');
+        return [cell, isKept ? (current.get(cell) ?? value) : value] as const;
+      });
+      assert.deepEqual(cellsOf(incident), new Map(expected));
+      return counts.some(({ rows }) => rows > 0) ? 'kept' : 'nothing to keep';
+    },
+  );
+  assert.ok((outcomes['kept'] ?? 0) > 0);
 });

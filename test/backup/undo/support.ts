@@ -50,7 +50,7 @@ export class Incident extends ArchivedDatabase {
     const { store } = this;
     const path = join(temporaryDirectory(this.#t), 'undo.sql');
     const options = { store, identities: [], path, effects, startSqlite, onProgress: () => {} };
-    const fullChoice = { indexes: [], conditions: {}, except: [], ...choice };
+    const fullChoice = { indexes: [], conditions: {}, except: [], keptColumns: [], ...choice };
     const { replay, ...chosen } = await runUndo(await readCatalog(store), {}, fullChoice, options);
     assert.ok(replay);
     const conflicts = replay.report.conflicts.map(

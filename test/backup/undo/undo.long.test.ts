@@ -129,7 +129,11 @@ for (const [thief, app, ...expected] of conflicting) {
     const index = incident.writeAs('app', app);
     const before = incident.contentHash();
     for (const kind of loadKinds) {
-      assert.match(await incident.apply(earlier.script, kind), /run stockade undo again|UNIQUE/);
+      const row = expected[0]?.split(':')[0]?.replace(' ', ', ');
+      assert.match(
+        await incident.apply(earlier.script, kind),
+        new RegExp(`: ${row}; run stockade undo again`),
+      );
       assert.equal(incident.contentHash(), before);
     }
     const { conflicts, script } = await incident.undo();
@@ -175,7 +179,10 @@ test('a script fails if a table, a trigger or a foreign key has changed since', 
     const { script } = await incident.undo();
     incident.writeAs('app', migration);
     for (const kind of loadKinds)
-      assert.match(await incident.apply(script, kind), /a table or trigger has changed/);
+      assert.match(
+        await incident.apply(script, kind),
+        /a table or trigger has changed.*: customer/,
+      );
   }
 });
 
@@ -225,6 +232,7 @@ test('a delete of 100,000 rows is a long load, which fails as a whole if a key w
     '-',
   ]);
   assert.match(stderr, /customer +100002 .*writes will wait or fail.*a gap/s);
+  assert.doesNotMatch(stderr, /, [12]?\d s$/m, 'a log gets a line of progress only every 30 s');
   incident.writeAs('app', 'INSERT INTO customer(id) VALUES (100002)');
   assert.match(await incident.apply(script, 'long'), /UNIQUE/);
   assert.deepEqual(incident.query('SELECT id FROM customer'), [[100_002]]);

@@ -238,7 +238,7 @@ groups:
         labels: { severity: page, alarm: content_differs }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Check that the named replica is being repaired. Without a majority, choose the one to keep. See docs/guides/recovery.md#replicas-differ"
+          action: "Check that the named replica is being repaired. Without a majority, choose the one to keep, or rebuild the damaged index. See docs/guides/recovery.md#replicas-differ"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="history_lost"} == 1
         labels: { severity: page, alarm: history_lost }

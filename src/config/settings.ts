@@ -403,7 +403,7 @@ export const sections = {
     checkHours: integer(
       168,
       [0, 8760],
-      'Hours between full consistency checks. With 0 they run only on POST /consistency.',
+      'Hours between full consistency checks. With 0 they run only after a snapshot, and on POST /consistency.',
     ),
   },
   cdc: {

@@ -77,11 +77,13 @@ export class Comparison {
     voters: readonly string[],
     members: readonly string[],
     unverified: readonly string[] = [],
+    outnumber: Outnumber = () => true,
   ): ComparisonResult {
     return compareReplicas({
       self,
       voters,
       unverified,
+      outnumber,
       others: members.filter((name) => name !== self && !this.isQuarantined(name)),
       relation: (left, right) => this.#relation(self, left, right),
     });
@@ -119,6 +121,9 @@ export class Comparison {
 /** How two nodes compare. */
 export type Relation = 'same' | 'different' | 'unknown';
 
+/** Whether the voters of `side` are more witnesses than `others`; see witnesses.ts. */
+export type Outnumber = (side: readonly string[], others: readonly string[]) => boolean;
+
 export interface ReplicaRelations {
   /** The leader. */
   readonly self: string;
@@ -129,6 +134,8 @@ export interface ReplicaRelations {
   /** The members that may have stored other values than clients were told; see verifier.ts. */
   readonly unverified?: readonly string[];
   readonly relation: (left: string, right: string) => Relation;
+  /** By default, no replica is a copy of another. */
+  readonly outnumber?: Outnumber;
 }
 
 export type ComparisonResult =
@@ -138,7 +145,9 @@ export type ComparisonResult =
   /** `nodes` form a majority that differs from the leader. */
   | { readonly kind: 'leader-differs'; readonly nodes: readonly string[] }
   /** `nodes` differ from the leader, and neither side has a majority. */
-  | { readonly kind: 'no-majority'; readonly nodes: readonly string[] };
+  | { readonly kind: 'no-majority'; readonly nodes: readonly string[] }
+  /** No rows differ, but `nodes` have a damaged index, and no majority can repair them. */
+  | { readonly kind: 'index-damaged'; readonly nodes: readonly string[] };
 
 /**
  * Decides which replicas are wrong. An unverified node has no vote unless it matches a verified
@@ -155,10 +164,9 @@ export const compareReplicas = (replicas: ReplicaRelations): ComparisonResult =>
   const countedVoters = voters.filter(counts);
   if (counts(self)) {
     const result = compareByMajority({
-      self,
+      ...replicas,
       voters: countedVoters,
       others: others.filter(counts),
-      relation,
     });
     const isLeaderRight = result.kind === 'agree' || result.kind === 'followers-differ';
     return isLeaderRight ? { kind: 'followers-differ', nodes: different } : result;
@@ -171,23 +179,25 @@ export const compareReplicas = (replicas: ReplicaRelations): ComparisonResult =>
 };
 
 /**
- * Only a majority of the voters counts, and a node whose state is unknown supports neither side.
+ * Only a majority of the voters counts, and only if it remains one when copies count as one. A node
+ * whose state is unknown supports neither side.
  */
 const compareByMajority = (replicas: ReplicaRelations): ComparisonResult => {
-  const { self, voters, others, relation } = replicas;
+  const { self, voters, others, relation, outnumber = () => true } = replicas;
   const different = others.filter((other) => relation(self, other) === 'different');
   if (different.length === 0) return { kind: 'agree' };
-  const quorum = Math.floor(voters.length / 2) + 1;
-  const agreeingCount = voters.filter(
-    (voter) => voter === self || relation(self, voter) === 'same',
-  ).length;
-  if (agreeingCount >= quorum) return { kind: 'followers-differ', nodes: different };
+  const isMajority = (side: readonly string[]): boolean => {
+    const rest = voters.filter((voter) => !side.includes(voter));
+    return side.length > rest.length && outnumber(side, rest);
+  };
+  const agreeing = voters.filter((voter) => voter === self || relation(self, voter) === 'same');
+  if (isMajority(agreeing)) return { kind: 'followers-differ', nodes: different };
   const differingVoters = different.filter((name) => voters.includes(name));
   for (const name of differingVoters) {
     const group = differingVoters.filter(
       (other) => other === name || relation(name, other) === 'same',
     );
-    if (group.length >= quorum) return { kind: 'leader-differs', nodes: group };
+    if (isMajority(group)) return { kind: 'leader-differs', nodes: group };
   }
   return { kind: 'no-majority', nodes: different };
 };

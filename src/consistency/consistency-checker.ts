@@ -23,6 +23,7 @@ import type { WriterProgress } from '#replication/progress/writer-progress.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
+import type { Transport } from '#transport/transport.ts';
 import type { OpenWriter } from '#workers/writer/writer-main.ts';
 import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { BlockedApply } from './blocked-apply.ts';
@@ -37,6 +38,7 @@ import { Quarantine } from './quarantine.ts';
 import { formatReport } from './report.ts';
 import { StallDetector } from './stall.ts';
 import { Verifier } from './verifier.ts';
+import { Witnesses } from './witnesses.ts';
 
 export interface ConsistencyCheckerOptions {
   readonly self: NodeName;
@@ -49,6 +51,7 @@ export interface ConsistencyCheckerOptions {
   readonly feed: ApplyFeed;
   readonly writer: WriterProgress;
   readonly members: Members;
+  readonly transport: Pick<Transport, 'isUp'>;
   readonly calls: PeerCalls;
   readonly leadership: Leadership;
   readonly supervisor: Pick<WriterSupervisor, 'current'>;
@@ -67,6 +70,7 @@ const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 /** Runs on every node. The leader compares; followers report and obey quarantine orders. */
 export class ConsistencyChecker {
   readonly quarantine: Quarantine;
+  readonly witnesses: Witnesses;
   /** Entries whose outcomes here differed from their leader's. */
   mismatches = 0;
   readonly #options: ConsistencyCheckerOptions;
@@ -85,7 +89,7 @@ export class ConsistencyChecker {
 
   constructor(options: ConsistencyCheckerOptions) {
     const { self, directory, raft, raftLog, driver, feed, members, calls } = options;
-    const { leadership, diskError, alarms, effects, log } = options;
+    const { transport, leadership, diskError, alarms, effects, log } = options;
     const comparison = this.#comparison;
     const { files, random, clock } = effects;
     const wallMs = (): number => clock.wallMs();
@@ -108,7 +112,18 @@ export class ConsistencyChecker {
       alarms,
     });
     const hasher = new ContentHasher(directory, files, feed);
+    const witnesses = new Witnesses({
+      self,
+      directory,
+      raft,
+      members,
+      transport,
+      calls,
+      effects,
+      log,
+    });
     this.#options = options;
+    this.witnesses = witnesses;
     this.quarantine = quarantine;
     this.#policy = policy;
     this.#hasher = hasher;
@@ -131,6 +146,7 @@ export class ConsistencyChecker {
       calls,
       hasher,
       policy,
+      witnesses,
       quarantine,
       isUnverified: (name) => this.#isUnverified(name),
       effects,
@@ -244,6 +260,14 @@ export class ConsistencyChecker {
     return this.quarantine.maySnapshot || (blocked !== undefined && index >= blocked.index);
   }
 
+  /** Called at both ends, before the transfer of a snapshot that ends at `index`. */
+  onSnapshotOffered(from: string, to: string, index: number): void {
+    this.witnesses.recordCopy(from, to, index);
+    // A leader of release 1.4 has not recorded the quarantine.
+    if (this.quarantine.mark !== undefined)
+      this.witnesses.recordDiverged(this.#options.self, this.outcomes.index);
+  }
+
   /** Called before a snapshot that ends at `index` replaces the database. */
   onSnapshotAccepted(index: number): void {
     this.quarantine.onSnapshotAccepted(index);
@@ -276,6 +300,7 @@ export class ConsistencyChecker {
     const { role, leader } = raft.softState;
     this.#stall.tick(role === 'leader' ? undefined : leader);
     this.quarantine.saveMark();
+    this.witnesses.tick();
     this.#history.tick();
     this.#blockedApply.tick(feed.blocked);
     const mayCheck = this.canServe && !this.hasDiverged && feed.lagEntries <= checkLagEntriesMax;
@@ -303,7 +328,24 @@ export class ConsistencyChecker {
     } else if (!this.#stall.isStalled && feed.blocked === undefined) {
       this.#policy.tick(this.#compareOutcomes(), raft.commitIndex);
       this.#contentCheck.maybeRun(checkHours);
+      this.#maybeConfirmCopies();
     }
+  }
+
+  /** Has the voters compared after a snapshot, once all of them can take part. */
+  #maybeConfirmCopies(): void {
+    const { self, raft, transport } = this.#options;
+    const voters = this.#voters;
+    const copyIndex = this.witnesses.unconfirmedIndex(voters);
+    if (copyIndex === undefined || this.hasDiverged) return;
+    const index = Math.max(copyIndex, raft.commitIndex - checkLagEntriesMax);
+    const isReady = (name: string): boolean =>
+      name === self
+        ? this.outcomes.index >= index
+        : transport.isUp(name) &&
+          !this.#comparison.isQuarantined(name) &&
+          this.#comparison.appliedIndexOf(name) >= index;
+    if (voters.every(isReady)) void this.#contentCheck.maybeConfirmCopies(voters, copyIndex);
   }
 
   #isUnverified(name: string): boolean {
@@ -357,7 +399,10 @@ export class ConsistencyChecker {
     for (const message of messages) {
       if (message.kind !== 'heartbeat-reply' || message.note === undefined) continue;
       const note = message.term === term ? decodeNote(message.note) : undefined;
-      if (note !== undefined) this.#comparison.record(message.from, note);
+      if (note === undefined) continue;
+      if (note.quarantined && !this.#comparison.isQuarantined(message.from))
+        this.witnesses.recordDiverged(message.from, this.#options.raft.commitIndex);
+      this.#comparison.record(message.from, note);
     }
   }
 
@@ -373,7 +418,9 @@ export class ConsistencyChecker {
     const { self, members } = this.#options;
     const names = members.all.map(({ name }) => name);
     const unverified = names.filter((name) => this.#isUnverified(name));
-    return this.#comparison.result(self, this.#voters, names, unverified);
+    return this.#comparison.result(self, this.#voters, names, unverified, (side, others) =>
+      this.witnesses.outnumber(side, others),
+    );
   }
 
   async #createReport(check: boolean, waitMs: number): Promise<string> {

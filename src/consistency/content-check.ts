@@ -6,15 +6,22 @@ import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import { timeUntilDueMs } from '#io/clock.ts';
 import type { NodeEffects } from '#io/effects.ts';
+import { backoffMs } from '#io/timers.ts';
 import type { Raft } from '#raft/raft.ts';
 import { nodeId } from '#raft/types.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { Logger } from '#telemetry/logger.ts';
-import { type ComparisonResult, compareReplicas } from './comparison.ts';
+import {
+  type ComparisonResult,
+  compareReplicas,
+  type Outnumber,
+  type Relation,
+} from './comparison.ts';
 import type { ContentHasher, HashResult } from './content-hasher.ts';
-import { hashMsMax, prepareMsMax, tablesReportedMax } from './limits.ts';
+import { checkRetry, hashMsMax, prepareMsMax, tablesReportedMax } from './limits.ts';
 import type { DivergencePolicy } from './policy.ts';
 import type { Quarantine } from './quarantine.ts';
+import type { Witnesses } from './witnesses.ts';
 
 export interface ContentCheckOptions {
   readonly self: string;
@@ -24,6 +31,7 @@ export interface ContentCheckOptions {
   readonly calls: PeerCalls;
   readonly hasher: ContentHasher;
   readonly policy: DivergencePolicy;
+  readonly witnesses: Witnesses;
   /** Stores the time of the last check. */
   readonly quarantine: Quarantine;
   /** Of this node, or on the leader of any member, as far as heartbeats show. */
@@ -43,12 +51,15 @@ export interface CheckedNode {
   readonly verified: boolean;
   /** Tables that differ from the leader's. */
   readonly differingTables: readonly string[];
+  /** Tables that do not match their indexes. Undefined if that was not checked. */
+  readonly damagedTables: readonly string[] | undefined;
   /** Why the node has no result. */
   readonly error: string;
 }
 
 /** The result of a content check. */
 export interface CheckReport {
+  readonly term: number;
   readonly index: number;
   readonly startedMs: number;
   readonly tookMs: number;
@@ -71,6 +82,8 @@ export class ContentCheck {
   error = '';
   readonly #options: ContentCheckOptions;
   #running: Promise<void> | undefined;
+  /** Of `maybeConfirmCopies`. */
+  #retry = { failures: 0, atMs: 0 };
 
   constructor(options: ContentCheckOptions) {
     this.#options = options;
@@ -84,7 +97,8 @@ export class ContentCheck {
       if (result.content === undefined) return result;
       quarantine.recordCheck();
       if (!isUnverified(self)) return result;
-      return { unverifiedContent: result.content, reason: 'its data is unverified' };
+      const { content, ...findings } = result;
+      return { ...findings, unverifiedContent: content, reason: 'its data is unverified' };
     });
   }
 
@@ -100,6 +114,27 @@ export class ContentCheck {
     if (!isCheckDue(quarantine.checkedMs, effects.clock.wallMs(), hours)) return;
     quarantine.recordCheck();
     void this.run();
+  }
+
+  /**
+   * Runs a check, unless all `voters` took part in the last one, after the snapshots up to
+   * `copyIndex`. A difference has then raised its alarm. Call it while they could take part.
+   */
+  async maybeConfirmCopies(voters: readonly string[], copyIndex: number): Promise<void> {
+    const { raft, effects } = this.#options;
+    const isCompared = (): boolean => {
+      const { term, index = 0, nodes = [] } = this.report ?? {};
+      const hasHash = (name: string) =>
+        nodes.some(({ id, digest }) => id === name && digest !== '');
+      return term === raft.softState.term && index > copyIndex && voters.every(hasHash);
+    };
+    const startedMs = effects.clock.monotonicMs();
+    if (this.isRunning || startedMs < this.#retry.atMs || isCompared()) return;
+    await this.run();
+    const endedMs = effects.clock.monotonicMs();
+    const failures = isCompared() ? 0 : this.#retry.failures + 1;
+    const pauseMs = Math.max(backoffMs(checkRetry, failures), endedMs - startedMs);
+    this.#retry = { failures, atMs: endedMs + pauseMs };
   }
 
   /** Starts a check, or joins the running one. Never rejects. */
@@ -135,14 +170,21 @@ export class ContentCheck {
         [self, ...others].map(async (name) => [name, await this.#collect(name, id)] as const),
       ),
     );
-    const { index, result, nodes } = compareHashes(self, voters, hashes, proposal.index);
+    const { witnesses } = this.#options;
+    await witnesses.exchange();
+    const { index, result, nodes } = compareHashes(self, voters, hashes, proposal.index, (a, b) =>
+      witnesses.outnumber(a, b),
+    );
     const ownFailure = hashes.get(self)?.reason ?? '';
     if (ownFailure !== '' && result.kind === 'agree') return ownFailure;
     const tookMs = Math.round(clock.monotonicMs() - beganMs);
     log.info({ index, tookMs, result: result.kind }, 'content check finished');
     quarantine.recordCheck();
-    this.report = { index, startedMs, tookMs, result, nodes };
-    if (raft.softState.term === term) policy.handleResult('content', result, index);
+    this.report = { term, index, startedMs, tookMs, result, nodes };
+    if (raft.softState.term !== term) return '';
+    const areVotersEqual = voters.every((name) => nodes.find(({ id }) => id === name)?.agrees);
+    if (areVotersEqual) witnesses.confirm(index);
+    policy.handleResult('content', result, index);
     return '';
   }
 
@@ -151,10 +193,56 @@ export class ContentCheck {
     if (name === self) return { ...(await hasher.collect(id)), verified: !isUnverified(self) };
     const reply = await calls.tryCall(name, peerCalls.collectCheck, id, hashMsMax);
     if (reply?.unverifiedContent !== undefined)
-      return { content: reply.unverifiedContent, reason: '', verified: false };
+      return { ...reply, content: reply.unverifiedContent, reason: '', verified: false };
     return { ...(reply ?? { reason: 'it did not respond' }), verified: !isUnverified(name) };
   }
 }
+
+/** What the members' hashes at `index` say about each replica. */
+const findingsOf = (hashes: ReadonlyMap<string, HashResult>, index: number) => {
+  const names = [...hashes.keys()];
+  const contentOf = (name: string) => {
+    const content = hashes.get(name)?.content;
+    return content?.appliedIndex === index ? content : undefined;
+  };
+  const isUnreadable = (name: string): boolean =>
+    indicatesCorruption(hashes.get(name)?.reason ?? '');
+  const damageOf = (name: string) => contentOf(name) && hashes.get(name)?.damagedTables;
+  // SQL can leave an index stale on all replicas, so only what another replica lacks is a fault.
+  const hasMoreDamage = (name: string, other: string): boolean =>
+    damageOf(name)?.some((table) => damageOf(other)?.includes(table) === false) === true;
+  const isDamaged = (name: string): boolean =>
+    isUnreadable(name) || names.some((other) => hasMoreDamage(name, other));
+  const relation = (left: string, right: string): Relation => {
+    const [a, b] = [contentOf(left), contentOf(right)];
+    if (a !== undefined && b !== undefined) {
+      const hasOtherDamage = hasMoreDamage(left, right) || hasMoreDamage(right, left);
+      return a.digest === b.digest && !hasOtherDamage ? 'same' : 'different';
+    }
+    // An unreadable replica differs from a readable one. If all are, none can repair another.
+    const isEitherReadable = a !== undefined || b !== undefined;
+    return isEitherReadable && [left, right].some(isUnreadable) ? 'different' : 'unknown';
+  };
+  return { names, contentOf, isUnreadable, damageOf, isDamaged, relation };
+};
+
+/** Keeps a majority from replacing another replica with damaged data, and reports that damage. */
+const withDamage = (
+  self: string,
+  majority: ComparisonResult,
+  { names, contentOf, damageOf, isDamaged }: ReturnType<typeof findingsOf>,
+): ComparisonResult => {
+  let result = majority;
+  // The only voter is a majority by itself, but not for data that it cannot read.
+  if (majority.kind === 'followers-differ' && (isDamaged(self) || contentOf(self) === undefined))
+    result = { kind: 'no-majority', nodes: majority.nodes };
+  if (majority.kind === 'leader-differs' && majority.nodes.some(isDamaged))
+    result = { kind: 'no-majority', nodes: majority.nodes };
+  if (result.kind !== 'agree' && result.kind !== 'no-majority') return result;
+  const nodes = names.filter((name) => (damageOf(name)?.length ?? 0) > 0).sort();
+  const digests = new Set(names.flatMap((name) => contentOf(name)?.digest ?? []));
+  return nodes.length > 0 && digests.size === 1 ? { kind: 'index-damaged', nodes } : result;
+};
 
 /** Compares the members' hashes at `index`. */
 export const compareHashes = (
@@ -162,42 +250,34 @@ export const compareHashes = (
   voters: readonly string[],
   hashes: ReadonlyMap<string, HashResult>,
   index: number,
+  outnumber: Outnumber = () => true,
 ): Pick<CheckReport, 'index' | 'result' | 'nodes'> => {
-  const contentOf = (name: string) => {
-    const content = hashes.get(name)?.content;
-    return content?.appliedIndex === index ? content : undefined;
-  };
+  const findings = findingsOf(hashes, index);
+  const { names, contentOf, isUnreadable, damageOf, isDamaged, relation } = findings;
   const leaderHash = contentOf(self);
-  // A damaged replica differs from any readable one. If all are damaged, none can repair another.
-  const isDamaged = (name: string): boolean => indicatesCorruption(hashes.get(name)?.reason ?? '');
-  const comparison = compareReplicas({
+  const intact = (nodes: readonly string[]) => nodes.filter((name) => !isDamaged(name));
+  const majority = compareReplicas({
     self,
     voters,
-    others: [...hashes.keys()].filter((name) => name !== self),
-    unverified: [...hashes.keys()].filter((name) => hashes.get(name)?.verified === false),
-    relation: (left, right) => {
-      const [a, b] = [contentOf(left), contentOf(right)];
-      if (a !== undefined && b !== undefined) return a.digest === b.digest ? 'same' : 'different';
-      const isEitherIntact = a !== undefined || b !== undefined;
-      return isEitherIntact && (isDamaged(left) || isDamaged(right)) ? 'different' : 'unknown';
-    },
+    others: names.filter((name) => name !== self),
+    unverified: names.filter((name) => hashes.get(name)?.verified === false),
+    relation,
+    // A replica that has found itself damaged is no witness against the others.
+    outnumber: (side, others) => outnumber(side, intact(others)),
   });
-  // The only voter is a majority by itself, but not for data that it cannot read.
-  const isLeaderUnreadable = leaderHash === undefined && comparison.kind === 'followers-differ';
-  const result: ComparisonResult = isLeaderUnreadable
-    ? { kind: 'no-majority', nodes: comparison.nodes }
-    : comparison;
+  const result = withDamage(self, majority, findings);
   const nodes = [...hashes].sort(byName).map(([id, hash]): CheckedNode => {
     const content = contentOf(id);
-    const agreesWithoutHash = isDamaged(id) ? false : undefined;
+    const agreesWithoutHash = isUnreadable(id) ? false : undefined;
     const isCompared = content !== undefined && leaderHash !== undefined;
     return {
       id,
       digest: content?.digest ?? '',
       rows: content?.rows ?? 0,
-      agrees: isCompared ? content.digest === leaderHash.digest : agreesWithoutHash,
+      agrees: isCompared ? relation(self, id) === 'same' : agreesWithoutHash,
       verified: hash.verified ?? true,
       differingTables: isCompared ? tablesThatDiffer(content, leaderHash) : [],
+      damagedTables: damageOf(id),
       error: content === undefined ? hash.reason || 'it was at a different log index' : '',
     };
   });

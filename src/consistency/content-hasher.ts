@@ -1,20 +1,31 @@
 // This node's part of a content check. A dedicated reader is started in advance. At the check's
 // entry, apply pauses until the reader has opened a read transaction, then continues while it
-// hashes.
+// hashes. Afterwards the reader compares each table with its indexes.
 
 import type { ContentHash } from '#db/reader/reply-schemas.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
 import { messageOf } from '#errors.ts';
 import type { FileSystem } from '#io/file-system.ts';
+import { withTimeout } from '#io/timers.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
 import type { ReaderEvents, ReaderStart } from '#workers/reader/reader-main.ts';
 import { type ReaderProcess, startReaderProcess } from '#workers/reader/reader-process.ts';
-import { entryWaitMsMax, hashingWalBytesMax, hashMsMax, pauseMsMax, tickMs } from './limits.ts';
+import {
+  entryWaitMsMax,
+  hashingWalBytesMax,
+  hashMsMax,
+  indexCheck,
+  pauseMsMax,
+  tablesReportedMax,
+  tickMs,
+} from './limits.ts';
 
 /** One node's result of a content check. Without `content`, `reason` explains the failure. */
 export interface HashResult {
   readonly content?: ContentHash;
   readonly reason: string;
+  /** The tables that do not match their indexes. Absent if that was not checked. */
+  readonly damagedTables?: readonly string[];
   /** False if it has no vote; see verifier.ts. */
   readonly verified?: boolean;
 }
@@ -27,9 +38,24 @@ interface Check {
   readonly finish: (hash: HashResult) => void;
   readonly timer: NodeJS.Timeout;
   isHashing: boolean;
+  /** The result, unless the check of the indexes adds to it. */
+  hashed?: HashResult;
 }
 
 const failure = (reason: string): HashResult => ({ reason });
+
+/** Resolves to nothing if the check fails or takes too long, because the hash is still of use. */
+const checkIndexes = async (
+  reader: ReaderProcess,
+  hashMs: number,
+): Promise<Pick<HashResult, 'damagedTables'>> => {
+  const allowedMs = indexCheck.baseMs + indexCheck.perHashMs * hashMs;
+  // The leader waits for `hashMsMax`, from before this node began.
+  const leftMs = Math.max(0, hashMsMax - entryWaitMsMax - hashMs);
+  const checking = reader.calls.checkIndexes().catch(() => undefined);
+  const tables = await withTimeout(checking, Math.min(allowedMs, leftMs), undefined);
+  return tables === undefined ? {} : { damagedTables: tables.slice(0, tablesReportedMax) };
+};
 
 /** Hashes the local database for one check at a time. */
 export class ContentHasher {
@@ -56,7 +82,7 @@ export class ContentHasher {
       clearTimeout(timer);
       reader.kill();
       ready.resolve(false);
-      hash.resolve(result);
+      hash.resolve(result.content === undefined ? (check.hashed ?? result) : result);
     };
     const reader = startReaderProcess(this.#readerOptions, {
       onReady: () => ready.resolve(true),
@@ -67,7 +93,7 @@ export class ContentHasher {
       () => finish(failure('the entry of the check was not applied in time')),
       entryWaitMsMax,
     );
-    this.#check = {
+    const check: Check = {
       id,
       reader,
       finish,
@@ -75,6 +101,7 @@ export class ContentHasher {
       isHashing: false,
       hash: hash.promise,
     };
+    this.#check = check;
     this.#feed.pauseAtBarrier(Buffer.from(id, 'hex'), (index, resume) =>
       this.#begin(index, resume),
     );
@@ -105,6 +132,7 @@ export class ContentHasher {
       resume();
     };
     check.reader.channel.serve<Partial<ReaderEvents>>({ snapshotOpen: resumeApply });
+    const startedMs = performance.now();
     const hashing = check.reader.calls.hashContent().then(
       (content): HashResult =>
         content.appliedIndex === index
@@ -112,11 +140,16 @@ export class ContentHasher {
           : failure('the reader saw a different log index'),
       (error: unknown) => failure(messageOf(error)),
     );
-    void hashing.then((result) => {
+    void hashing.then(async (result) => {
       resumeApply();
       this.lastContent = result.content ?? this.lastContent;
       clearTimeout(deadline);
-      check.finish(result);
+      check.hashed = result;
+      const hashMs = performance.now() - startedMs;
+      check.finish({
+        ...result,
+        ...(result.content && (await checkIndexes(check.reader, hashMs))),
+      });
     });
   }
 

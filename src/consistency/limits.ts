@@ -35,6 +35,13 @@ export const entryWaitMsMax = 30_000;
 export const pauseMsMax = 2000;
 /** Enough to hash a billion rows at the measured 571 rows per millisecond. */
 export const hashMsMax = 30 * 60_000;
+/**
+ * The check of the indexes may take this long, plus a multiple of the time for hashing. Unlike the
+ * hash it computes virtual columns, which a user can make slow.
+ */
+export const indexCheck = { baseMs: 30_000, perHashMs: 100 };
+/** The pauses between automatic checks that some voter did not complete. */
+export const checkRetry = { firstMs: 5000, maxMs: 3_600_000 };
 /** Hashing is cancelled when the WAL exceeds both this size and that of the database. */
 export const hashingWalBytesMax = 256 * 1024 * 1024;
 /** The most differing tables reported per node. */

@@ -93,10 +93,15 @@ export class DivergencePolicy {
         `${self} (the leader): ${reason}; transferring leadership to ${names}`,
       );
       this.#ownFault ??= { reason, index, candidates: result.nodes, ticks: 0 };
+    } else if (result.kind === 'index-damaged') {
+      alarms.raise(
+        alarmNames[check],
+        `${names}: a table does not match its indexes, and no majority can repair that; see "A damaged index" in docs/guides/recovery.md`,
+      );
     } else {
       alarms.raise(
         alarmNames[check],
-        `${names} and ${self} differ up to entry ${index}, and there is no majority, so no node is quarantined; see "Replicas differ" in docs/guides/recovery.md`,
+        `${names} and ${self} differ up to entry ${index}, and there is no majority of independent replicas, so no node is quarantined; see "Replicas differ" in docs/guides/recovery.md`,
       );
     }
   }

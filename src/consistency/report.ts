@@ -16,6 +16,7 @@ const resultNames = {
   'followers-differ': 'followers_differ',
   'leader-differs': 'leader_differs',
   'no-majority': 'no_majority',
+  'index-damaged': 'index_damaged',
 } as const;
 
 const comparedNodeJson = (node: ComparedNode): Record<string, unknown> => ({
@@ -34,6 +35,7 @@ const checkedNodeJson = (node: CheckedNode): Record<string, unknown> => ({
   agrees: node.agrees ?? null,
   verified: node.verified,
   differing_tables: node.differingTables,
+  damaged_tables: node.damagedTables ?? null,
   error: node.error,
 });
 

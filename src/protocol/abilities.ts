@@ -13,6 +13,8 @@ export const abilities = [
   'view-rule',
   // Since 1.4: `audit_reads` in the auth file.
   'audit-reads-rule',
+  // Since 1.5: the call `exchangeWitnesses`.
+  'witnesses',
 ] as const;
 
 export type Ability = (typeof abilities)[number];

@@ -70,8 +70,11 @@ export interface LoadJob {
   ): Promise<
     { readonly kind: 'request'; readonly text: string } | { readonly kind: 'replace' | 'extend' }
   >;
-  /** Builds and validates that file. `result` is the content of the response's `results`. */
-  build(): Promise<LoadableFile & { readonly result: string }>;
+  /**
+   * Builds and validates that file. `result` is the content of the response's `results`, and
+   * `warning` is one line or empty.
+   */
+  build(): Promise<LoadableFile & { readonly result: string; readonly warning: string }>;
   /** Ends the job; may be called twice. Resolves when its files are gone and another can start. */
   release(): Promise<void>;
 }

@@ -312,6 +312,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     feed,
     writer: progress.writer,
     members,
+    transport,
     calls,
     leadership,
     supervisor,
@@ -345,6 +346,9 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     effects,
     log,
   });
+  const distrustBackups = (): void => backups?.scheduled.distrust(checker.witnesses.diverged);
+  checker.witnesses.on('diverged', distrustBackups);
+  distrustBackups();
   const rebuild: Rebuild = new Rebuild({
     config,
     storeFile,
@@ -360,6 +364,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     log,
   });
   const sender = new SnapshotSender({
+    self,
     directory,
     raft,
     driver,

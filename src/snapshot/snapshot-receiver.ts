@@ -70,6 +70,7 @@ export interface SnapshotReceiverOptions {
     /** The local data may be the only copy of acknowledged writes, and must not be replaced. */
     readonly hasLostHistory: boolean;
     wantsSnapshot(index: number): boolean;
+    onSnapshotOffered(from: string, to: string, index: number): void;
     onSnapshotAccepted(index: number): void;
   };
   readonly log: Logger;
@@ -126,6 +127,7 @@ export class SnapshotReceiver {
     }
     const { configuration, ...file } = offer;
     log.info({ from, ...file }, 'receiving a snapshot');
+    checker.onSnapshotOffered(from, identity.name, offer.index);
     const transfer = new ReceiveProcess({
       directory,
       cluster: identity.cluster,

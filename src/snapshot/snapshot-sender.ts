@@ -43,6 +43,7 @@ type CreateResult =
   | { readonly kind: 'failed'; readonly reason: string };
 
 export interface SnapshotSenderOptions {
+  readonly self: string;
   readonly directory: string;
   readonly raft: Pick<Raft, 'softState' | 'commitIndex' | 'termAt' | 'reportSnapshot'>;
   readonly driver: Pick<RaftDriver, 'on' | 'drain'>;
@@ -56,6 +57,7 @@ export interface SnapshotSenderOptions {
     readonly hasDiverged: boolean;
     readonly outcomes: { readonly index: number };
     onDatabaseDamaged(recipient: string): void;
+    onSnapshotOffered(from: string, to: string, index: number): void;
   };
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly log: Logger;
@@ -224,6 +226,7 @@ export class SnapshotSender {
       this.#displace(this.#runningReplicas, to);
       fail(outdatedReason);
     } else {
+      this.#options.checker.onSnapshotOffered(this.#options.self, to, created.offer.index);
       const cancel = this.#options.transport.sendSnapshot(to, {
         announcement: { ...created.offer, ...format, senderTerm },
         read: (position, bytes) =>

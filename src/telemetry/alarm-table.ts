@@ -76,7 +76,7 @@ const table = {
   content_differs: {
     severity: 'page',
     action:
-      'Check that the named replica is being repaired. Without a majority, choose the one to keep.',
+      'Check that the named replica is being repaired. Without a majority, choose the one to keep, or rebuild the damaged index.',
     guide: 'docs/guides/recovery.md#replicas-differ',
   },
   history_lost: {

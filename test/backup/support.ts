@@ -66,6 +66,7 @@ export const startSqlite: StartSqliteJob = ({ directory }) => {
       finishReplay: async () => service.finishReplay(),
       writeUndo: async (request) => service.writeUndo(request),
       convert: async (request) => service.convert(request),
+      tryLoad: async (request) => service.tryLoad(request),
     },
     stop: async () => undefined,
   }));

@@ -174,3 +174,30 @@ test('a damaged replica differs from readable ones, but not from other damaged o
     [false, undefined],
   );
 });
+
+test('a replica with a damaged index is repaired, and never repairs an intact one', () => {
+  const position = { appliedIndex: 9, appliedTerm: 1, schemaIndex: 1, outcomeChain: '' };
+  /** Each node is its digest and the letters of its damaged tables, or `?` if unchecked. */
+  const resultFor = (nodes: string, voterCount = 3): string => {
+    const hashes = new Map(
+      nodes.split(' ').map(([digest = '', ...tables], at): [string, HashResult] => {
+        const content = { ...position, digest, schemaDigest: 's', rows: 0, tables: [] };
+        return [
+          `n${at}`,
+          { content, reason: '', ...(tables[0] !== '?' && { damagedTables: tables }) },
+        ];
+      }),
+    );
+    return compareHashes('n0', [...hashes.keys()].slice(0, voterCount), hashes, 9).result.kind;
+  };
+  assert.equal(resultFor('1 1 1t'), 'followers-differ');
+  assert.equal(resultFor('1 1? 1t'), 'followers-differ');
+  assert.equal(resultFor('1t 1 1'), 'leader-differs');
+  assert.equal(resultFor('1t 1t 1'), 'index-damaged');
+  assert.equal(resultFor('1 1t 1t'), 'index-damaged');
+  assert.equal(resultFor('2t 2t 1'), 'no-majority');
+  assert.equal(resultFor('1t'), 'index-damaged');
+  assert.equal(resultFor('1t 1', 1), 'index-damaged');
+  assert.equal(resultFor('1t 1t 2t'), 'followers-differ', 'SQL has left all indexes stale');
+  assert.equal(resultFor('1t 1t 1tu'), 'followers-differ');
+});

@@ -76,6 +76,7 @@ const setUp = async (t: TestContext) => {
   const history = {
     hasLostHistory: false,
     wantsSnapshot: (): boolean => false,
+    onSnapshotOffered: () => undefined,
     onSnapshotAccepted: () => undefined,
   };
   const driver = createDriver({

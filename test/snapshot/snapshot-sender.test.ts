@@ -32,6 +32,7 @@ const setUp = (t: TestContext) => {
     canServe: true,
     hasDiverged: false,
     outcomes: { index: 2 },
+    onSnapshotOffered: () => undefined,
     onDatabaseDamaged: (follower: string) => events.push(`damaged, for ${follower}`),
   };
   const configurations = {
@@ -49,6 +50,7 @@ const setUp = (t: TestContext) => {
     driver: createDriver(),
   };
   const sender = new SnapshotSender({
+    self: 'n1',
     directory,
     log: createLogger('fatal', 'json', { node: 'a', part: 'test' }),
     transport: {

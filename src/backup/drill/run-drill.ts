@@ -1,4 +1,4 @@
-// One restore drill: checks that a restore would choose this cluster's history, verifies its last
+// One restore drill: checks that a restore would choose this cluster's history, replays its last
 // two stages as `stockade backups verify` does, and compares the checksums of a share of the rest.
 
 import { createHash } from 'node:crypto';

@@ -17,7 +17,13 @@ export const loadChecks: ChildChecks<LoadService> = {
       ]),
     ),
     build: shapeOf(
-      fields({ bytes: count(), digest: hexDigits(64), baseIndex: count(), result: text }),
+      fields({
+        bytes: count(),
+        digest: hexDigits(64),
+        baseIndex: count(),
+        result: text,
+        rebuiltTables: Type.Immutable(Type.Array(text)),
+      }),
     ),
     read: shapeOf(bytes),
   },

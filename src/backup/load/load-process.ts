@@ -2,6 +2,7 @@
 
 import { decompressIfGzip } from '#backup/fetch-backup.ts';
 import { rightsOf } from '#confinement/rights.ts';
+import { describeRebuiltIndexes } from '#db/sqlite/damage.ts';
 import { uploadsDirectory } from '#db/storage/generations.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { clearDirectory, systemErrorCode, systemFiles } from '#io/file-system.ts';
@@ -70,9 +71,11 @@ export const openLoad = async (
     },
     build: async () => {
       killIfOrphaned(job);
-      const file = await inTime(job.calls.build(), workBytes);
+      const { rebuiltTables, ...file } = await inTime(job.calls.build(), workBytes);
+      const isRebuilt = rebuiltTables.length > 0;
       return {
         ...file,
+        warning: isRebuilt ? `index_rebuilt: ${describeRebuiltIndexes(rebuiltTables)}` : '',
         digest: Buffer.from(file.digest, 'hex'),
         read: (position, bytes) => inTime(job.calls.read({ position, bytes })),
       };

@@ -51,6 +51,8 @@ export interface RestoreFileInfo {
   /** The size and hexadecimal digest of the file to replicate. */
   readonly bytes: number;
   readonly digest: string;
+  /** The tables whose indexes did not match them, and were rebuilt. */
+  readonly rebuiltTables: readonly string[];
 }
 
 /** What the parent serves. */
@@ -76,11 +78,13 @@ let prepared: UnlinkedFile | undefined;
 interface ReplayRequest {
   readonly path: string;
   readonly origin: StoreOrigin;
+  /** See `ReplayOptions`. */
+  readonly triesLoad?: boolean;
 }
 
 /** Runs `use` on a store. If it fails, the error says what the store can restore. */
 const withCatalog = async <Value>(
-  { path, origin }: ReplayRequest,
+  { path, origin, triesLoad = false }: ReplayRequest,
   signal: AbortSignal,
   use: (catalog: Catalog, target: RestoreTarget, options: ReplayOptions) => Promise<Value>,
 ): Promise<Value> => {
@@ -93,7 +97,7 @@ const withCatalog = async <Value>(
   const work = async (store: BackupStore): Promise<Value> => {
     const catalog = await readCatalog(store, origin.target.cluster);
     const options = { store, identities, path, effects: systemEffects, startSqlite, onProgress };
-    return use(catalog, origin.target, options).catch((thrown: unknown) => {
+    return use(catalog, origin.target, { ...options, triesLoad }).catch((thrown: unknown) => {
       const { code, message, details } = toJobError(thrown);
       const hint = `${details.hint ?? ''} ${describeRanges(catalog)}`.trim();
       throw new CodedError(code, message, { hint });
@@ -137,7 +141,7 @@ const fetchFor = async (
   origin: BackupOrigin,
   path: string,
   signal: AbortSignal,
-): Promise<Omit<RestoreFileInfo, 'bytes' | 'digest'>> => {
+): Promise<Omit<RestoreFileInfo, 'bytes' | 'digest' | 'rebuiltTables'>> => {
   if (origin.kind === 'file') {
     await requireCompleteFile(origin.path);
     const { stream } = await openStream(origin.path);
@@ -157,10 +161,10 @@ const prepareFile = async (
   const path = newBackupPath({ dataDirectory: directory, ...systemEffects });
   await using job = confinedSqlite(signal)({ directory: `${path}.convert` });
   const content = await fetchFor(job, origin, path, signal);
-  const digest = await job.calls.convert(job.path);
+  const converted = await job.calls.convert(job.path);
   await job.moveResult(path);
   prepared = openUnlinked(path, files);
-  return { ...content, bytes: prepared.bytes, digest };
+  return { ...content, ...converted, bytes: prepared.bytes };
 };
 
 const service = {

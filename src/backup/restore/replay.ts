@@ -31,6 +31,8 @@ export interface ReplayOptions extends ArchiveSource {
   readonly effects: NodeEffects;
   readonly startSqlite: StartSqliteJob;
   readonly onProgress: (progress: RestoreProgress) => void;
+  /** Also check that a cluster would load the database. That needs room for a second copy. */
+  readonly triesLoad?: boolean;
 }
 
 /** A restored and verified database. */
@@ -43,6 +45,8 @@ export interface RestoredDatabase extends FileContent {
   readonly timeMs: number;
   /** The engines with another SQLite build whose writes were replayed. Values may differ. */
   readonly otherEngines: readonly string[];
+  /** With `triesLoad`: the tables whose indexes a load would rebuild, if there are any. */
+  readonly rebuiltTables?: readonly string[];
 }
 
 /**
@@ -94,6 +98,7 @@ export const restoreDatabase = async (
   const { base, end } = await replayInJob(job, plan, options);
   const content =
     plan.lastIndex > index ? await job.calls.verify({ path: job.path, isPrivateCopy: true }) : base;
+  const rebuiltTables = options.triesLoad === true ? await job.calls.tryLoad(job.path) : [];
   await job.moveResult(path);
   const { digest, rows } = content;
   return {
@@ -103,6 +108,7 @@ export const restoreDatabase = async (
     digest,
     rows,
     otherEngines: end.otherEngines,
+    ...(rebuiltTables.length > 0 && { rebuiltTables }),
   };
 };
 

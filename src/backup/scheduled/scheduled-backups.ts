@@ -50,6 +50,7 @@ export class ScheduledBackups {
   /** The backup that was the newest when the watch last asked for another. */
   #insufficient = '';
   #requiredIndex = 0;
+  #diverged: BackupTask['diverged'];
   #progress: (Partial<BackupProgress> & { readonly pid: number }) | null = null;
   #lastStored: StoredBackup | undefined;
   /** The time of the newest backup in the store; 0 if unknown. */
@@ -80,6 +81,12 @@ export class ScheduledBackups {
   backUpThrough(index: number): void {
     this.#requiredIndex = index;
     this.#task.runNow();
+  }
+
+  /** Starts a backup, if one of these nodes took the newest while its data may have been wrong. */
+  distrust(diverged: BackupTask['diverged']): void {
+    this.#diverged = diverged;
+    this.#task.runBy(0);
   }
 
   /** The section of `/status`. Every key is always present. */
@@ -142,6 +149,7 @@ export class ScheduledBackups {
       appliedIndex: feed.settledIndex,
       requiredIndex: this.#requiredIndex,
       insufficient: this.#insufficient,
+      diverged: this.#diverged,
     };
     const store = this.#options.store();
     this.#storeDescription = describeStore(store);

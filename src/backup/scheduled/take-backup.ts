@@ -65,6 +65,8 @@ export interface BackupTask extends ArchiveIdentity {
   readonly insufficient?: string;
   /** So it is if the newest backup ends before this entry. */
   readonly requiredIndex?: number;
+  /** Or if one of these nodes took it, and it does not end after that node's entry. */
+  readonly diverged?: readonly { readonly name: string; readonly index: number }[] | undefined;
 }
 
 export type BackupPhase = 'checking' | 'copying' | 'sending' | 'verifying' | 'pruning';
@@ -221,6 +223,7 @@ class BackupTaker {
       base?.name === last.name &&
       last.name !== insufficient &&
       last.index >= (this.#task.requiredIndex ?? 0) &&
+      !this.#task.diverged?.some(({ name, index }) => name === last.node && last.index <= index) &&
       last.load === state.load &&
       last.engine === state.engine &&
       String(last.recipients) === String(recipients);

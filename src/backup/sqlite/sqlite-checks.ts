@@ -2,7 +2,7 @@
 import * as Type from 'typebox';
 import { undoReportSchema } from '#backup/undo/report.ts';
 import type { ChildChecks } from '#ipc/child-channel.ts';
-import { fields, ignored, shapeOf } from '#json/message-shape.ts';
+import { fields, ignored, shapeOf, text } from '#json/message-shape.ts';
 import { count, hexDigits } from '#json/shapes.ts';
 import type { SqliteService } from './sqlite-service.ts';
 
@@ -11,6 +11,7 @@ const digest = hexDigits(64);
 const word = Type.String({ pattern: '^[\\x21-\\x7e]{0,128}$' });
 /** Within the range of a Date. */
 const dateMs = count({ maximum: 8.64e15 });
+const names = Type.Immutable(Type.Array(text));
 
 const state = { engine: word, load: word, index: count(), term: count(), clusterTimeMs: count() };
 
@@ -27,7 +28,8 @@ export const sqliteChecks: ChildChecks<SqliteService> = {
       fields({ index: count(), timeMs: dateMs, otherEngines: Type.Array(word) }),
     ),
     writeUndo: shapeOf(undoReportSchema),
-    convert: shapeOf(digest),
+    convert: shapeOf(fields({ digest, rebuiltTables: names })),
+    tryLoad: shapeOf(names),
   },
   calls: {},
 };

@@ -3,6 +3,7 @@ import { dirname } from 'node:path';
 import type { UndoRequest } from '#backup/undo/report.ts';
 import { UndoRecorder } from '#backup/undo/undo-recorder.ts';
 import { writeScript } from '#backup/undo/write-script.ts';
+import { removeBackupFile } from '#db/backup/backup-path.ts';
 import { verifyBackupFile } from '#db/backup/backup-state.ts';
 import { writeVerifiedCopy } from '#db/backup/verified-copy.ts';
 import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
@@ -14,6 +15,7 @@ import { type Engine, openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles, fileBytes } from '#db/storage/database-files.ts';
 import { PositionStore } from '#db/storage/position.ts';
 import { busyTimeoutMs } from '#db/storage/write-ahead-log.ts';
+import { CodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import type { Entry } from '#raft/types.ts';
@@ -95,13 +97,32 @@ export const createSqliteService = (effects: NodeEffects) => {
       return writeScript(path, recorder, effects);
     },
 
-    /** Replaces a database by the file that a load replicates. Returns its hexadecimal digest. */
-    convert: (path: string): string => {
+    /** Replaces a database by the file that a load replicates. The digest is hexadecimal. */
+    convert: (path: string) => {
       requireDiskSpace(dirname(path), (copiesOnDisk - 1) * fileBytes(path, files), files);
       const converted = `${path}.converted`;
-      const { digest } = convertFile(path, converted, files, false);
+      const { digest, rebuiltTables } = convertFile(path, converted, files, false);
       files.rename(converted, path);
-      return digest;
+      return { digest, rebuiltTables };
+    },
+
+    /**
+     * Runs the checks of a load. Returns the tables whose indexes it would rebuild.
+     *
+     * @throws CodedError `backup_invalid`
+     */
+    tryLoad: (path: string): readonly string[] => {
+      const converted = `${path}.converted`;
+      try {
+        return convertFile(path, converted, files).rebuiltTables;
+      } catch (cause) {
+        if (!(cause instanceof CodedError) || cause.code !== 'bad_request') throw cause;
+        throw new CodedError('backup_invalid', `a restore would fail: ${cause.message}`, {
+          hint: 'Restore from another backup, and check the cluster with POST /consistency.',
+        });
+      } finally {
+        removeBackupFile(converted, files);
+      }
     },
   };
 };

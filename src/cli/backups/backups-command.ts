@@ -15,6 +15,7 @@ import { shortClusterId } from '#backup/store/object-names.ts';
 import { jsonOption } from '#cli/options.ts';
 import { targetCommand } from '#cli/target.ts';
 import { report } from '#command-line/process-io.ts';
+import { describeRebuiltIndexes } from '#db/sqlite/damage.ts';
 import { CodedError } from '#errors.ts';
 import { formatTime } from '#io/time-text.ts';
 import { formatTable } from '#text/table.ts';
@@ -109,14 +110,17 @@ const list = async ({ store, target }: StoreOrigin, json: boolean): Promise<void
 const verify = (origin: StoreOrigin, json: boolean): Promise<void> => {
   const print = (database: RestoredDatabase): void => {
     const { digest: content, ...rest } = database;
-    const text = `${database.name} is intact, up to ${describeRestored(database)}`;
+    const { name, rebuiltTables } = database;
+    if (rebuiltTables !== undefined) report(`${name}: ${describeRebuiltIndexes(rebuiltTables)}`);
+    const state = rebuiltTables === undefined ? 'is intact' : 'can be restored';
+    const text = `${name} ${state}, up to ${describeRestored(database)}`;
     process.stdout.write(`${json ? JSON.stringify({ ...rest, content }) : text}\n`);
   };
   if (origin.target.name !== undefined) {
-    return withReplay((job, path) => job.restore({ path, origin }), print);
+    return withReplay((job, path) => job.restore({ path, origin, triesLoad: true }), print);
   }
   return withReplay(
-    (job, path) => job.verify({ path, origin }),
+    (job, path) => job.verify({ path, origin, triesLoad: true }),
     () => undefined,
     print,
   );

@@ -18,7 +18,7 @@ import {
 /** A response whose body has not been read yet. */
 export interface ApiResponse {
   readonly status: number;
-  readonly body: Readable;
+  readonly body: IncomingMessage;
 }
 
 export interface ApiRequest {

@@ -2,8 +2,9 @@
 
 import { resolve } from 'node:path';
 import { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
 import { requireCompleteFile } from '#backup/incomplete-database.ts';
-import { inform } from '#command-line/process-io.ts';
+import { inform, report } from '#command-line/process-io.ts';
 import { CodedError } from '#errors.ts';
 import { openStream } from '#io/file-streams.ts';
 import { systemFiles } from '#io/file-system.ts';
@@ -107,7 +108,10 @@ export const loadFile = async (client: ApiClient, file: string, replace = false)
   try {
     const path = replace ? '/db/load?replace' : '/db/load';
     const type = 'application/octet-stream';
-    response = await client.request({ method: 'POST', path, body, type, timeoutMs: 0 });
+    const reply = await client.openSuccessful({ method: 'POST', path, body, type, timeoutMs: 0 });
+    response = await text(reply.body);
+    const warning = reply.body.headers['x-stockade-warning'];
+    if (typeof warning === 'string') report(warning.slice(0, messageCharactersMax));
   } catch (error) {
     if (body.errored instanceof CodedError) throw body.errored;
     const { syscall, path } = (stream.errored ?? {}) as NodeJS.ErrnoException;

@@ -16,6 +16,7 @@ import { clusterChangeSchema, memberSchema } from './cluster-change.ts';
 import { overviewSchema } from './overview-message.ts';
 import { profileSchema } from './profile-message.ts';
 import { purgeResultSchema, purgeStepSchema } from './purge-messages.ts';
+import { witnessRecordsSchema } from './witness-message.ts';
 
 interface PeerMethod {
   /** Its number on the wire. */
@@ -216,9 +217,13 @@ export const peerCalls = {
     Type.Object({
       content: Type.Optional(contentHash),
       unverifiedContent: Type.Optional(contentHash),
+      /** Absent if its indexes were not checked, as before 1.5. */
+      damagedTables: Type.Optional(list(text(10_000), 100)),
       reason,
     }),
   ),
+  /** From the leader: its records, for the peer's. Null if the peer follows another leader. */
+  exchangeWitnesses: define(70, witnessRecordsSchema, Type.Union([witnessRecordsSchema, none])),
   /** From the leader: stop serving data that differs. Returns whether the order was accepted. */
   requestQuarantine: define(7, Type.Object({ reason, index: count() }), Type.Boolean()),
   /** To the leader: send a snapshot that includes this entry, even if the log would suffice. */

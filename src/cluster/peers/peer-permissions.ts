@@ -72,6 +72,7 @@ const calls: Rows<keyof typeof peerCalls> = {
   purge: voters,
   prepareCheck: voters,
   collectCheck: voters,
+  exchangeWitnesses: voters,
   requestQuarantine: voters,
   changesSent: voters,
 };

@@ -44,27 +44,31 @@ export interface ConvertedFile {
   readonly bytes: number;
   /** SHA-256, hexadecimal. */
   readonly digest: string;
+  /** The tables whose indexes did not match them, and were rebuilt. */
+  readonly rebuiltTables: readonly string[];
 }
 
 /**
  * Converts `from`, which may be modified, into the new file `to`.
  *
+ * @param isOwn this node has built the file with SQL text, perhaps on a copy of its database. Its
+ *   statistics are kept. Damage is refused, because the other replicas may be intact.
  * @throws CodedError `bad_request` with the reason; MachineError
  */
 export const convertFile = (
   from: string,
   to: string,
   files: FileSystem,
-  keepStatistics = false,
+  isOwn = false,
 ): ConvertedFile => {
   normalizeHeader(from, files);
   withFileErrors(() => convertQuotes(from));
   withFileErrors(() => convertEncoding(from, to, files));
-  validateAndVacuum(from, to);
-  withFileErrors(() => dropInternalTables(to, keepStatistics));
-  checkFile(to, files);
-  withFileErrors(() => checkIndexes(to));
-  return hashFile(to, files);
+  validateAndVacuum(from, to, !isOwn);
+  withFileErrors(() => dropInternalTables(to, isOwn));
+  checkFile(to, files, !isOwn);
+  const rebuiltTables = withFileErrors(() => rebuildIndexes(to, !isOwn));
+  return { ...hashFile(to, files), rebuiltTables };
 };
 
 /** Drops trailing bytes, and clears WAL mode because no WAL comes with an upload. */
@@ -158,14 +162,14 @@ const copyContent = (source: Engine, target: Engine): void => {
   );
 };
 
-const validateAndVacuum = (from: string, to: string): void => {
+const validateAndVacuum = (from: string, to: string, rebuildsIndexes: boolean): void => {
   withFileErrors(() => {
     using engine = openEngine(from, { readonly: true });
     checkSqliteVersion(engine);
     applySettings(engine, readerSettings);
     checkSchema(engine, invalidFileError);
     checkSchemaRows(engine);
-    checkPages(engine);
+    checkPages(engine, rebuildsIndexes);
     engine.execute(`PRAGMA page_size = ${pageBytes}; PRAGMA auto_vacuum = NONE`);
     compactCopy(engine, to);
   });
@@ -194,21 +198,25 @@ const computesValuesSql = `SELECT 1 FROM temp.pragma_table_xinfo(:name)
     WHERE partial OR cid = -2`;
 
 /**
- * Builds the indexes of a table again if they cannot be compared with it, or if SQL can have left
- * them stale: SQLite computes some values differently while it writes a row and afterwards.
+ * Builds the indexes of a table again if they differ from it, or cannot be compared with it, and
+ * returns the tables that differed. Without `acceptsDamage`, only SQL may be the cause: SQLite
+ * computes some values differently while it writes a row and afterwards.
  */
-const checkIndexes = (path: string): void => {
+const rebuildIndexes = (path: string, acceptsDamage: boolean): readonly string[] => {
+  const rebuilt: string[] = [];
   for (const { name, finding } of withFunctions(path, true, checkTables)) {
     if (finding === 'ok') continue;
     withFunctions(path, false, (engine) => {
       const bindings = { anonymous: [], named: { name } };
       const computesValues = engine.prepare(computesValuesSql).all(bindings, false).length > 0;
-      if (finding === undefined || computesValues)
+      if (finding === undefined || computesValues || acceptsDamage)
         engine.execute(`REINDEX main.${quoteName(name)}`);
       const remaining = finding === undefined ? 'ok' : checkTable(engine, name);
       if (remaining !== 'ok') throw invalidFileError(`it is damaged: ${remaining}`);
     });
+    if (finding !== undefined) rebuilt.push(name);
   }
+  return rebuilt;
 };
 
 /** Opens a file with the writer's functions. Its schema must be authorized already. */
@@ -223,7 +231,7 @@ const withFunctions = <Result>(
   return work(engine);
 };
 
-const hashFile = (path: string, files: FileSystem): ConvertedFile => {
+const hashFile = (path: string, files: FileSystem): Omit<ConvertedFile, 'rebuiltTables'> => {
   using file = files.open(path, 'read');
   const { bytes } = file.status();
   const hash = createHash('sha256');

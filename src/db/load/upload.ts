@@ -176,9 +176,9 @@ export class Upload {
     this.#output = undefined;
   }
 
-  #convert(path: string, keepStatistics: boolean): ConvertedFile {
+  #convert(path: string, isOwn: boolean): ConvertedFile {
     const { files } = this.#options;
-    const converted = convertFile(path, this.#outputPath, files, keepStatistics);
+    const converted = convertFile(path, this.#outputPath, files, isOwn);
     this.#output = files.open(this.#outputPath, 'write');
     const source = files.open(path, 'write');
     this.#unlink();

@@ -131,18 +131,22 @@ export interface CheckedTable {
 }
 
 /**
+ * Omits FTS4 indexes without their own content: their check fails if they are merely stale, and
+ * such a backup must still restore. FTS5 checks only their structure.
+ */
+export const checkableTables = (engine: Engine) =>
+  tablesOf(engine).filter(
+    ({ virtual }) => virtual?.content === undefined || virtual.module === 'fts5',
+  );
+
+/**
  * Runs integrity_check on each table. An error in a virtual table is thrown, because the writer
- * would hit it too. FTS4 indexes without their own content are skipped: their check fails if they
- * are merely stale, and such a backup must still restore. FTS5 checks only their structure.
+ * would hit it too.
  *
  * @throws SQLite's error if the file is unreadable
  */
-export const checkTables = (engine: Engine): readonly CheckedTable[] => {
-  const tables = tablesOf(engine).filter(
-    ({ virtual }) => virtual?.content === undefined || virtual.module === 'fts5',
-  );
-  return tables.map(({ name, kind }) => {
+export const checkTables = (engine: Engine): readonly CheckedTable[] =>
+  checkableTables(engine).map(({ name, kind }) => {
     const check = (): string => checkTable(engine, name);
     return { name, finding: kind === 'table' ? ignoreStatementError(check) : check() };
   });
-};

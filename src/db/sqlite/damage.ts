@@ -4,6 +4,13 @@
 export const indicatesCorruption = (message: string): boolean =>
   /\(SQLITE_(?:CORRUPT|NOTADB|IOERR_SHORT_READ)\)/.test(message);
 
+/** The warning of a load that has rebuilt the indexes of these tables. It fits an HTTP header. */
+export const describeRebuiltIndexes = (tables: readonly string[]): string => {
+  const names = tables.slice(0, 5).map((name) => name.slice(0, 64).replace(/[^ -~]/g, '?'));
+  const others = tables.length > names.length ? ` and ${tables.length - names.length} more` : '';
+  return `an index does not match its table (${names.join(', ')}${others}), so a load rebuilds it from the table. The table may be the damaged side: see "A damaged index" in docs/guides/recovery.md`;
+};
+
 /** The hint for a corrupt database. */
 export const damageAdvice =
   'a restart will not fix this: see "A damaged database" in docs/guides/recovery.md';

@@ -33,6 +33,12 @@ export const databaseName = 'state.sqlite';
 /** The generation that a snapshot becomes: it holds everything up to entry `index` of `term`. */
 export const snapshotGeneration = (index: number, term: number): string => `i${index}t${term}`;
 
+/** The last entry of the snapshot that the current generation was received as, if it was. */
+export const receivedAt = (dataDirectory: string, files: FileSystem): number | undefined => {
+  const index = /^i(\d+)t\d+$/.exec(readCurrent(generationsDirectory(dataDirectory), files))?.[1];
+  return index === undefined ? undefined : Number(index);
+};
+
 /** The index of the VACUUM entry that created this database file, if one did. */
 export const vacuumedAt = (databasePath: string): number | undefined => {
   const index = /^v(\d+)t\d+$/.exec(basename(dirname(databasePath)))?.[1];

@@ -83,7 +83,11 @@ const loadDatabase = async (request: FastifyRequest, reply: FastifyReply): Promi
   await waitForLeader(request);
   const leaderUrl = request.state.parameters.redirect ? remoteLeaderUrl(request) : undefined;
   if (leaderUrl !== undefined) return redirectTo(reply, leaderUrl);
-  const { json, error, servedBy } = await loadBody(request, request.state.parameters.replace);
+  const { json, error, servedBy } = await loadBody(
+    request,
+    reply,
+    request.state.parameters.replace,
+  );
   if (error === '') setServedBy(reply, servedBy);
   return sendResults(reply, { json, error, raftIndex: 0 });
 };
@@ -95,7 +99,7 @@ const boot = async (request: FastifyRequest, reply: FastifyReply): Promise<void>
   if (backend.view.role !== 'leader') throw cannotBoot('not leader');
   const nodes = await backend.nodes(true, request.state.parameters.timeoutMs);
   if (nodes.length > 1) throw cannotBoot('not single-node');
-  const { servedBy } = await loadBody(request, true);
+  const { servedBy } = await loadBody(request, reply, true);
   return setServedBy(reply, servedBy).send();
 };
 
@@ -104,11 +108,21 @@ const cannotBoot = (message: string): CodedError =>
     hint: 'Only a single node can be booted. Load a cluster with /db/load.',
   });
 
-const loadBody = async (request: FastifyRequest, replace: boolean): Promise<DataResult> => {
+const loadBody = async (
+  request: FastifyRequest,
+  reply: FastifyReply,
+  replace: boolean,
+): Promise<DataResult> => {
   const { timings, timeoutMs } = request.state.parameters;
   try {
     const options = { replace, timings, timeoutMs };
-    return await load(request.server.services, callerOf(request), readBody(request), options);
+    const { services } = request.server;
+    const result = await load(services, callerOf(request), readBody(request), options);
+    if (result.warning !== '') {
+      request.log.warn(result.warning);
+      reply.header('x-stockade-warning', result.warning);
+    }
+    return result;
   } finally {
     request.socket.setTimeout(socketIdleMsMin);
   }

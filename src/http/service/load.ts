@@ -66,7 +66,8 @@ export const load = async (
             throw new CodedError('not_ready', message, { applied: 'no' });
           })
         : await job.build();
-    return { ...(await replication.send(file)), json: Buffer.from(file.result) };
+    const { warning } = file;
+    return { ...(await replication.send(file)), json: Buffer.from(file.result), warning };
   } catch (error) {
     // Report why the job was ended, instead of its exit.
     if (error instanceof CodedError && error.details.applied === 'no')

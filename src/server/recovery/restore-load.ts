@@ -5,6 +5,7 @@ import { openRestoreSource, type RestoreSource } from '#backup/restore/fetch-pro
 import { describeOtherEngines } from '#backup/restore/other-engines.ts';
 import { ProgressReporter } from '#backup/restore/progress.ts';
 import type { Leadership } from '#cluster/membership/leadership.ts';
+import { describeRebuiltIndexes } from '#db/sqlite/damage.ts';
 import { CodedError } from '#errors.ts';
 import { LoadReplication } from '#http/service/load.ts';
 import { proposeLoadStep } from '#http/service/writes.ts';
@@ -39,8 +40,9 @@ export const fetchBackup = async (
     outdated: (reason) => log.warn(reason),
   });
   log.info({ name: source.info.name }, 'fetched and verified the backup to restore');
-  const { otherEngines = [] } = source.info;
+  const { otherEngines = [], rebuiltTables } = source.info;
   if (otherEngines.length > 0) log.warn(describeOtherEngines(otherEngines));
+  if (rebuiltTables.length > 0) log.warn(describeRebuiltIndexes(rebuiltTables));
   return source;
 };
 

@@ -37,6 +37,7 @@ export const readerChecks: ChildChecks<ReaderService, ReaderEvents> = {
     release: ignored,
     changes: shapeOf(Type.Union([changesPageSchema, Type.Null(), declined])),
     hashContent: shapeOf(contentHashSchema),
+    checkIndexes: shapeOf(Type.Immutable(Type.Array(text))),
   },
   fits: {
     authorize: (reply, { request }) =>

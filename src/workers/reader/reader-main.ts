@@ -2,6 +2,7 @@
 // state, so the pool can kill and replace it at any time.
 
 import { ChangeReader } from '#db/changes/read-changes.ts';
+import { findDamagedTables } from '#db/reader/damaged-tables.ts';
 import { type ReadChunk, ReaderConnections } from '#db/reader/reader-connections.ts';
 import type { ContentHash, ReaderRows } from '#db/reader/reply-schemas.ts';
 import type { ReadRequest } from '#db/reader/sqlite-reader.ts';
@@ -137,6 +138,9 @@ const service = {
       parent.snapshotOpen(appliedIndex);
       channel.flush();
     }),
+
+  /** For a content check, after `hashContent`. */
+  checkIndexes: () => findDamagedTables(directory, systemEffects.files),
 };
 
 export type ReaderService = typeof service;
@@ -192,8 +196,8 @@ const channel: Channel = new Channel(pipeToParent(), {
 const parent = channel.notifier<ReaderEvents>();
 const runner = new JobRunner(channel, runBatch);
 
-const { open, hashContent, ...jobs } = service;
-channel.serve({ open, hashContent }, { errorOf: toCodedError });
+const { open, hashContent, checkIndexes, ...jobs } = service;
+channel.serve({ open, hashContent, checkIndexes }, { errorOf: toCodedError });
 channel.serve(jobs, {
   schedule: (call) => runner.enqueue(() => mayBatch(call), call.run),
   errorOf: (error) => {

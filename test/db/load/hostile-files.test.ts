@@ -214,20 +214,24 @@ const hostileFiles: Readonly<
     'CREATE VIRTUAL TABLE f USING fts5(a); CREATE TABLE t(a REFERENCES f_data(id))',
     /foreign key/,
   ],
-  'an index that lacks a row': [
+  'an index that cannot be built again': [
     (database) => {
-      database.exec('CREATE TABLE t(a, b); INSERT INTO t VALUES (1, 2); CREATE INDEX i ON t(a)');
+      database.exec(
+        'CREATE TABLE t(a, b); INSERT INTO t VALUES (1, 2), (3, 2); CREATE UNIQUE INDEX i ON t(a)',
+      );
       database.pragma('writable_schema = ON');
-      database.exec("UPDATE sqlite_schema SET sql = 'CREATE INDEX i ON t(b)' WHERE name = 'i'");
+      database.exec(
+        "UPDATE sqlite_schema SET sql = 'CREATE UNIQUE INDEX i ON t(b)' WHERE name = 'i'",
+      );
     },
-    /damaged/,
+    /UNIQUE constraint failed/,
   ],
 };
 
 const refusalOf = (context: TestContext, path: string): string => {
   const to = join(temporaryDirectory(context), 'made.sqlite');
   try {
-    convertFile(path, to, systemFiles);
+    if (convertFile(path, to, systemFiles).rebuiltTables.length > 0) return 'rebuilt';
   } catch (error) {
     assert.ok(error instanceof CodedError, String(error));
     assert.equal(error.code, 'bad_request');
@@ -252,7 +256,7 @@ for (const [description, [setup, reason]] of Object.entries(hostileFiles)) {
     });
     assert.deepEqual(states[1], states[0]);
     // An index is compared with its table only before a file is replicated.
-    if (description === 'an index that lacks a row') return;
+    if (description === 'an index that cannot be built again') return;
     assert.match(states[0]?.outcome ?? '', /the database file is refused/);
     assert.match(states[0]?.oldRows ?? '', /\[\[1\]\]/);
   });
@@ -304,19 +308,19 @@ test('LOAD-02 LOAD-04 a wrong magic, page size or page count is refused', (t) =>
   }
 });
 
-test('LOAD-05 a file with modified pages is refused unless it is still valid', (t) => {
+test('LOAD-05 a file with modified pages is refused, or its index rebuilt, unless it is still valid', (t) => {
   const bytes = validFile(t);
-  let refused = 0;
+  let noticed = 0;
   for (let at = 100; at < bytes.length; at += 997) {
     const copy = Buffer.from(bytes);
     copy[at] = 0xff ^ (copy[at] ?? 0);
     const path = fileWith(t, copy);
     const outcome = refusalOf(t, path);
     if (outcome === 'accepted') continue;
-    assert.match(outcome, /refused/);
-    refused += 1;
+    assert.match(outcome, /refused|^rebuilt$/);
+    noticed += 1;
   }
-  assert.ok(refused > 3);
+  assert.ok(noticed > 3);
 });
 
 test('LOAD-03 a file in WAL mode is accepted, and other page sizes are converted', (t) => {

@@ -47,9 +47,16 @@ test('a replica with a damaged page', async (t) => {
       const path = `/db/query?level=none&q=SELECT+sum(a)+FROM+${table}`;
       return pattern.test((await cluster.request(at, path).catch(() => undefined))?.text ?? '');
     });
+  /** The check that follows an earlier snapshot would otherwise find the next damage first. */
+  const confirmCopies = () =>
+    eventually('all nodes are equal', async () => {
+      const { text } = await cluster.request(leader, '/consistency', { method: 'POST' });
+      return /"content":.*"result":"agree"/.test(text) && !text.includes('"digest":""');
+    });
   const restartWithDamage = async (at: number, table: string): Promise<void> => {
     await createTable(table);
     await waitForRead(at, table, /\[\[1\]\]/);
+    await confirmCopies();
     await stop(at);
     corruptPage(dataOf(at), table);
     start(at);
@@ -80,6 +87,7 @@ test('a replica with a damaged page', async (t) => {
     'a leader too damaged to send a snapshot steps down, and both nodes are repaired',
     async () => {
       await cluster.transferTo(leader);
+      await confirmCopies();
       await createTable('sent');
       await stop(first);
       // The next test damages it again.
@@ -105,6 +113,7 @@ test('a replica with a damaged page', async (t) => {
     'a leader that hits a damaged page during a write steps down and is repaired',
     async () => {
       const { term } = await cluster.transferTo(first);
+      await confirmCopies();
       await createTable('led');
       await waitForRead(first, 'led', /\[\[1\]\]/);
       corruptPage(dataOf(first), 'led');

@@ -20,7 +20,7 @@ export const transferLeadership = (data: string, name: string): Promise<unknown>
   );
 
 /** Prepares a cluster, with `settings` (YAML) for each node. No node is running yet. */
-export const prepareManualCluster = async (t: TestContext, settings = '') => {
+export const prepareManualCluster = async (t: Pick<TestContext, 'after'>, settings = '') => {
   const cluster = await Cluster.withoutNodes(3, settings);
   const { nodes } = cluster.file;
   const processes: ChildProcess[] = [];

@@ -137,7 +137,7 @@ spec:
           labels: { severity: page, alarm: content_differs }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Check that the named replica is being repaired. Without a majority, choose the one to keep. See docs/guides/recovery.md#replicas-differ"
+            action: "Check that the named replica is being repaired. Without a majority, choose the one to keep, or rebuild the damaged index. See docs/guides/recovery.md#replicas-differ"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="history_lost", {{ $cluster }}} == 1
           labels: { severity: page, alarm: history_lost }

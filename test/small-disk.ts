@@ -1,6 +1,6 @@
 // Mounts a small file system that a test can fill. Requires root.
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { appendFileSync, mkdtempSync, rmSync, statfsSync, statSync, truncateSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
@@ -15,4 +15,13 @@ export const mountSmallDisk = (t: TestContext, bytes: number): string | undefine
     rmSync(directory, { recursive: true, force: true });
   });
   return status === 0 ? directory : undefined;
+};
+
+/** Fills the disk with an unrelated file, leaving the given number of bytes. */
+export const fillDisk = (directory: string, freeBytes: number): void => {
+  const ballast = join(directory, 'ballast');
+  const { bavail, bsize } = statfsSync(directory);
+  const excessBytes = bavail * bsize - freeBytes;
+  appendFileSync(ballast, Buffer.alloc(Math.max(0, excessBytes)));
+  if (excessBytes < 0) truncateSync(ballast, Math.max(0, statSync(ballast).size + excessBytes));
 };

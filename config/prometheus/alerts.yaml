@@ -193,14 +193,14 @@ groups:
         labels: { severity: page, alarm: writes_stalled }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Check the disk or the links that the message names. See docs/guides/operations.md#a-leader-that-makes-no-progress"
+          action: "Check the disk or the links that the message names. See docs/guides/operations.md#who-leads"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="link_stalled"} == 1
         for: 1m
         labels: { severity: page, alarm: link_stalled }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Check the network between the nodes, its firewalls and its MTU. See docs/guides/operations.md#a-leader-that-makes-no-progress"
+          action: "Check the network between the nodes, its firewalls and its MTU. See docs/guides/operations.md#who-leads"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="disk_full"} == 1
         labels: { severity: page, alarm: disk_full }
@@ -226,7 +226,7 @@ groups:
         labels: { severity: page, alarm: api_failed }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Find the cause of the exits in the log of the node. See docs/guides/operations.md#a-leader-that-cannot-serve"
+          action: "Find the cause of the exits in the log of the node. See docs/guides/operations.md#who-leads"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="outcomes_differ"} == 1
         labels: { severity: page, alarm: outcomes_differ }
@@ -297,7 +297,7 @@ groups:
         labels: { severity: ticket, alarm: disk_slow }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Check the health, the load and the I/O limits of the disk. See docs/guides/operations.md#a-leader-that-makes-no-progress"
+          action: "Check the health, the load and the I/O limits of the disk. See docs/guides/operations.md#who-leads"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="memory_low"} == 1
         labels: { severity: ticket, alarm: memory_low }

@@ -4,7 +4,7 @@
 //
 // Until then the node serves nothing, but it votes, appends and enforces the committed users and
 // deny list. As a follower it takes a snapshot from the leader. It may still win an election,
-// because it may have the longest log; it then passes leadership to a voter that has the entry.
+// because it may have the longest log; only a voter that has the entry may succeed it.
 //
 // This module has no I/O and no clock of its own, so the simulator runs it.
 import type { BlockedEntry } from '#db/writer/writer.ts';
@@ -14,13 +14,9 @@ import type { NodeId } from '#raft/types.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 
 export interface BlockedApplyOptions {
-  readonly raft: Pick<Raft, 'softState' | 'membership'>;
+  readonly raft: Pick<Raft, 'softState'>;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly monotonicMs: () => number;
-  /** The applied index that a follower has reported to this leader, or 0. */
-  readonly appliedIndexOf: (name: NodeId) => number;
-  /** Does nothing if none of the candidates can lead. */
-  readonly transferLeadership: (candidates: readonly NodeId[]) => void;
   /** Asks for a snapshot that includes the entry at `index`. The leader may decline. */
   readonly requestSnapshot: (leader: NodeId, index: number) => void;
 }
@@ -46,7 +42,7 @@ export class BlockedApply {
 
   /** Call it once a second, and as soon as an entry is blocked. */
   tick(blocked: BlockedEntry | undefined): void {
-    const { raft, alarms, appliedIndexOf, transferLeadership } = this.#options;
+    const { raft, alarms } = this.#options;
     if (blocked === undefined) {
       alarms.clear('apply_blocked');
       return;
@@ -57,9 +53,7 @@ export class BlockedApply {
       `entry ${index} ${reason}; this node serves no requests until it is upgraded or has a snapshot from a node that applied the entry; ${advice}`,
     );
     const { role, leader, term } = raft.softState;
-    if (role === 'leader') {
-      transferLeadership(raft.membership.voters.filter((name) => appliedIndexOf(name) >= index));
-    } else if (leader !== undefined) this.#maybeRequestSnapshot(leader, term, index);
+    if (role !== 'leader' && leader !== undefined) this.#maybeRequestSnapshot(leader, term, index);
   }
 
   #maybeRequestSnapshot(leader: NodeId, term: number, index: number): void {

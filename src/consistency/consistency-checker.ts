@@ -1,9 +1,9 @@
 // Decides whether this replica's data can be trusted. Statement outcomes are compared through
 // heartbeat replies, and full content periodically or on request. Raft's safety does not depend on
-// this module: at worst it stops reads, transfers leadership or asks for the leader's snapshot.
+// this module: at worst it stops reads, reports a fault to the ranking or asks for the leader's snapshot.
 
 import { Buffer } from 'node:buffer';
-import type { Leadership } from '#cluster/membership/leadership.ts';
+import type { Ranking } from '#cluster/leadership/ranking.ts';
 import { type Members, votingNames } from '#cluster/membership/members.ts';
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { indicatesCorruption } from '#db/sqlite/damage.ts';
@@ -19,8 +19,8 @@ import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 import { nodeId } from '#raft/types.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
-import type { WriterProgress } from '#replication/progress/writer-progress.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
+import type { WriterActivity } from '#replication/writer-activity.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { Transport } from '#transport/transport.ts';
@@ -49,11 +49,11 @@ export interface ConsistencyCheckerOptions {
   readonly raftLog: DurableLog;
   readonly driver: RaftDriver;
   readonly feed: ApplyFeed;
-  readonly writer: WriterProgress;
+  readonly writer: WriterActivity;
   readonly members: Members;
   readonly transport: Pick<Transport, 'isUp'>;
   readonly calls: PeerCalls;
-  readonly leadership: Leadership;
+  readonly ranking: Ranking;
   readonly supervisor: Pick<WriterSupervisor, 'current'>;
   /** The storage fault that prevents applying entries, or empty. */
   readonly diskError: () => string;
@@ -89,7 +89,7 @@ export class ConsistencyChecker {
 
   constructor(options: ConsistencyCheckerOptions) {
     const { self, directory, raft, raftLog, driver, feed, members, calls } = options;
-    const { transport, leadership, diskError, alarms, effects, log } = options;
+    const { transport, ranking, diskError, alarms, effects, log } = options;
     const comparison = this.#comparison;
     const { files, random, clock } = effects;
     const wallMs = (): number => clock.wallMs();
@@ -102,15 +102,6 @@ export class ConsistencyChecker {
       alarms,
       log,
     });
-    const policy = new DivergencePolicy({
-      self,
-      raft,
-      leadership,
-      calls,
-      comparison,
-      quarantine,
-      alarms,
-    });
     const hasher = new ContentHasher(directory, files, feed);
     const witnesses = new Witnesses({
       self,
@@ -121,6 +112,15 @@ export class ConsistencyChecker {
       calls,
       effects,
       log,
+    });
+    const policy = new DivergencePolicy({
+      self,
+      ranking,
+      calls,
+      comparison,
+      quarantine,
+      witnesses,
+      alarms,
     });
     this.#options = options;
     this.witnesses = witnesses;
@@ -155,7 +155,7 @@ export class ConsistencyChecker {
     this.#verifier = new Verifier({
       self,
       raft,
-      leadership,
+      ranking,
       comparison,
       hasher,
       alarms,
@@ -167,8 +167,6 @@ export class ConsistencyChecker {
       raft,
       alarms,
       monotonicMs: () => clock.monotonicMs(),
-      appliedIndexOf: (name) => comparison.appliedIndexOf(name),
-      transferLeadership: (candidates) => policy.transferLeadership(candidates),
       requestSnapshot: (leader, index) => this.#requestSnapshot(leader, index),
     });
 
@@ -227,7 +225,18 @@ export class ConsistencyChecker {
 
   /** Whether this replica is known to have diverged. */
   get hasDiverged(): boolean {
-    return this.quarantine.mark !== undefined || this.#policy.isDivergedLeader;
+    return this.quarantine.mark !== undefined;
+  }
+
+  /** See verifier.ts. */
+  get isVerified(): boolean {
+    return this.#verifier.isVerified;
+  }
+
+  /** On the leader: whether the state of its data allows this voter to succeed it. */
+  mayLead(name: string): boolean {
+    const blockedIndex = this.#options.feed.blocked?.index ?? 0;
+    return this.#policy.mayLead(name) && this.#comparison.appliedIndexOf(name) >= blockedIndex;
   }
 
   /** See lost-history.ts. */
@@ -279,7 +288,7 @@ export class ConsistencyChecker {
    * @param recipient the follower whose snapshot revealed the damage, or empty
    */
   onDatabaseDamaged(recipient: string): void {
-    this.#policy.stepDownIfPossible(this.#voters, recipient, this.outcomes.index);
+    this.#policy.onLeaderDamaged(this.#voters, recipient, this.outcomes.index);
   }
 
   /**
@@ -303,7 +312,7 @@ export class ConsistencyChecker {
     this.witnesses.tick();
     this.#history.tick();
     this.#blockedApply.tick(feed.blocked);
-    const mayCheck = this.canServe && !this.hasDiverged && feed.lagEntries <= checkLagEntriesMax;
+    const mayCheck = this.canServe && feed.lagEntries <= checkLagEntriesMax;
     this.#verifier.tick(mayCheck);
     if (role === 'leader') {
       this.#tickAsLeader();
@@ -323,13 +332,11 @@ export class ConsistencyChecker {
 
   #tickAsLeader(): void {
     const { raft, feed, checkHours } = this.#options;
-    if (this.quarantine.mark !== undefined) {
-      this.#policy.transferLeadership(this.#voters);
-    } else if (!this.#stall.isStalled && feed.blocked === undefined) {
-      this.#policy.tick(this.#compareOutcomes(), raft.commitIndex);
-      this.#contentCheck.maybeRun(checkHours);
-      this.#maybeConfirmCopies();
-    }
+    this.#policy.showContentFinding();
+    if (this.hasDiverged || this.#stall.isStalled || feed.blocked !== undefined) return;
+    this.#policy.tick(this.#compareOutcomes(), raft.commitIndex);
+    this.#contentCheck.maybeRun(checkHours);
+    this.#maybeConfirmCopies();
   }
 
   /** Has the voters compared after a snapshot, once all of them can take part. */
@@ -424,8 +431,9 @@ export class ConsistencyChecker {
   }
 
   async #createReport(check: boolean, waitMs: number): Promise<string> {
-    const { self, raft, members, leadership } = this.#options;
-    if (!leadership.isLeader) throw new CodedError('not_leader', `${self} is no longer the leader`);
+    const { self, raft, members } = this.#options;
+    if (raft.softState.role !== 'leader')
+      throw new CodedError('not_leader', `${self} is no longer the leader`);
     if (check) await withTimeout(this.#contentCheck.run(), Math.min(waitMs, hashMsMax), undefined);
     return formatReport({
       leader: self,

@@ -184,7 +184,8 @@ export class ContentCheck {
     if (raft.softState.term !== term) return '';
     const areVotersEqual = voters.every((name) => nodes.find(({ id }) => id === name)?.agrees);
     if (areVotersEqual) witnesses.confirm(index);
-    policy.handleResult('content', result, index);
+    // A voter that did not take part may be the one that differed.
+    if (areVotersEqual || result.kind !== 'agree') policy.handleResult('content', result, index);
     return '';
   }
 

@@ -4,13 +4,10 @@
 export const tickMs = 1000;
 
 /**
- * A difference must persist for this many ticks. Diverged chains stay different, so waiting is
+ * A difference must persist for this many further ticks. Diverged chains stay different, so waiting is
  * harmless, and it filters out notes that a snapshot has made obsolete.
  */
-export const ticksUntilConfirmed = 3;
-
-/** After this many ticks a diverged leader stops serving, even without a successor. */
-export const ticksUntilLeaderStops = 10;
+export const ticksUntilConfirmed = 2;
 
 /** Marks kept per node at every 256th entry. They allow comparing across 16,384 entries of lag. */
 export const strideMarksMax = 64;

@@ -1,21 +1,22 @@
-// Acts on diverged replicas. A follower that differs from the majority is quarantined. A leader
-// transfers leadership first. Without a majority, only an alarm is raised.
+// Acts on diverged replicas. One that differs from the majority is quarantined. If that is the
+// leader, the ranking replaces it. Without a majority, only an alarm is raised.
 
-import type { Leadership } from '#cluster/membership/leadership.ts';
+import type { Ranking } from '#cluster/leadership/ranking.ts';
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
-import type { Raft } from '#raft/raft.ts';
+import { StallCounter } from '#io/stall-counter.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Comparison, ComparisonResult } from './comparison.ts';
-import { callTimeoutMs, ticksUntilConfirmed, ticksUntilLeaderStops } from './limits.ts';
+import { callTimeoutMs, ticksUntilConfirmed } from './limits.ts';
 import type { Quarantine } from './quarantine.ts';
+import type { Witnesses } from './witnesses.ts';
 
 export interface DivergencePolicyOptions {
   readonly self: string;
-  readonly raft: Pick<Raft, 'followers'>;
-  readonly leadership: Pick<Leadership, 'successor' | 'resign'>;
+  readonly ranking: Pick<Ranking, 'successors' | 'canWrite'>;
   readonly calls: PeerCalls;
   readonly comparison: Comparison;
   readonly quarantine: Quarantine;
+  readonly witnesses: Pick<Witnesses, 'finding' | 'recordFinding'>;
   readonly alarms: Alarms;
 }
 
@@ -30,16 +31,25 @@ interface QuarantineOrder {
 const alarmNames = { outcomes: 'outcomes_differ', content: 'content_differs' } as const;
 const descriptions = { outcomes: 'the outcome of its statements', content: 'its content' } as const;
 
+/** The message of the alarm, or an empty string. */
+const describeFinding = (self: string, result: ComparisonResult, reason: string, index: number) => {
+  if (result.kind === 'agree') return '';
+  const names = result.nodes.join(', ');
+  return {
+    'followers-differ': `${names}: ${reason}; it serves no reads until it has a snapshot`,
+    'leader-differs': `${self}: ${reason}; it leaves the leadership to ${names}`,
+    'index-damaged': `${names}: a table does not match its indexes, and no majority can repair that; see "A damaged index" in docs/guides/recovery.md`,
+    'no-majority': `${names} and ${self} differ up to entry ${index}, and there is no majority of independent replicas, so no node is quarantined; see "Replicas differ" in docs/guides/recovery.md`,
+  }[result.kind];
+};
+
 export class DivergencePolicy {
   readonly #options: DivergencePolicyOptions;
   /** Quarantine orders that followers have not yet acknowledged. */
   readonly #orders = new Map<string, QuarantineOrder>();
-  /** Set while this node is a diverged leader. It enters quarantine after stepping down. */
-  #ownFault:
-    | (QuarantineOrder & { readonly candidates: readonly string[]; ticks: number })
-    | undefined;
-  #lastResultKey = '';
-  #ticks = 0;
+  /** On a diverged leader: the only voters that may succeed it. */
+  #successors: readonly string[] | undefined;
+  readonly #result = new StallCounter();
 
   constructor(options: DivergencePolicyOptions) {
     this.#options = options;
@@ -47,95 +57,62 @@ export class DivergencePolicy {
 
   /** Called once a second on the leader, with the current comparison of outcomes. */
   tick(result: ComparisonResult, index: number): void {
-    const resultKey = JSON.stringify(result);
-    this.#ticks = resultKey === this.#lastResultKey ? this.#ticks + 1 : 1;
-    this.#lastResultKey = resultKey;
-    if (this.#ticks >= ticksUntilConfirmed) this.handleResult('outcomes', result, index);
+    this.#result.tick(JSON.stringify(result));
+    if (this.#result.ticks >= ticksUntilConfirmed) this.handleResult('outcomes', result, index);
     for (const [name, order] of this.#orders) void this.#send(name, order);
-    this.#resign();
   }
 
   /** Called once a second on other nodes. */
   tickAsFollower(): void {
-    const { alarms, quarantine } = this.#options;
+    const { alarms } = this.#options;
     this.#orders.clear();
-    this.#ticks = 0;
+    this.#result.tick(undefined);
+    this.#successors = undefined;
     alarms.clear('outcomes_differ');
     alarms.clear('content_differs');
-    if (this.#ownFault === undefined) return;
-    quarantine.begin(this.#ownFault.reason, this.#ownFault.index);
-    this.#ownFault = undefined;
-  }
-
-  /** Whether this node is a diverged leader that has yet to step down. */
-  get isDivergedLeader(): boolean {
-    return this.#ownFault !== undefined;
   }
 
   /** Updates the alarm and schedules quarantines. */
   handleResult(check: CheckKind, result: ComparisonResult, index: number): void {
-    const { alarms, self } = this.#options;
-    if (result.kind === 'agree') {
-      alarms.clear(alarmNames[check]);
-      return;
-    }
-    const names = result.nodes.join(', ');
+    const { witnesses, self } = this.#options;
     const reason = `${descriptions[check]} up to entry ${index} differs from the majority`;
-    if (result.kind === 'followers-differ') {
-      alarms.raise(
-        alarmNames[check],
-        `${names}: ${reason}; it serves no reads until it has a snapshot`,
-      );
-      for (const name of result.nodes) this.#orders.set(name, { reason, index });
-    } else if (result.kind === 'leader-differs') {
-      alarms.raise(
-        alarmNames[check],
-        `${self} (the leader): ${reason}; transferring leadership to ${names}`,
-      );
-      this.#ownFault ??= { reason, index, candidates: result.nodes, ticks: 0 };
-    } else if (result.kind === 'index-damaged') {
-      alarms.raise(
-        alarmNames[check],
-        `${names}: a table does not match its indexes, and no majority can repair that; see "A damaged index" in docs/guides/recovery.md`,
-      );
-    } else {
-      alarms.raise(
-        alarmNames[check],
-        `${names} and ${self} differ up to entry ${index}, and there is no majority of independent replicas, so no node is quarantined; see "Replicas differ" in docs/guides/recovery.md`,
-      );
-    }
+    const finding = describeFinding(self, result, reason, index);
+    if (check === 'content') witnesses.recordFinding(finding, index);
+    this.#show(alarmNames[check], finding);
+    if (result.kind === 'leader-differs') this.#quarantineLeader(reason, index, result.nodes);
+    if (result.kind !== 'followers-differ') return;
+    for (const name of result.nodes) this.#orders.set(name, { reason, index });
+  }
+
+  /** Call it on the leader. The last content check may have been that of another leader. */
+  showContentFinding(): void {
+    this.#show('content_differs', this.#options.witnesses.finding);
   }
 
   /** Treats a damaged leader as diverged, provided that another voter can lead. */
-  stepDownIfPossible(voters: readonly string[], recipient: string, index: number): void {
-    const { raft, leadership, comparison } = this.#options;
+  onLeaderDamaged(voters: readonly string[], recipient: string, index: number): void {
+    const { ranking, comparison } = this.#options;
     // If all replicas had the same damage, they would otherwise stop serving one by one.
     if ([recipient, ...voters].some((name) => comparison.isQuarantined(name))) return;
-    const eligible = raft.followers.filter(
-      ({ node, needsSnapshot }) => node !== recipient && !needsSnapshot,
-    );
-    const candidates = voters.filter((name) => eligible.some(({ node }) => node === name));
-    if (leadership.successor((name) => this.#mayLead(name, candidates)) === undefined) return;
-    this.#ownFault ??= { reason: 'its database is damaged', index, candidates, ticks: 0 };
+    if (!ranking.successors.some(({ node }) => node !== recipient && ranking.canWrite(node)))
+      return;
+    const successors = voters.filter((name) => name !== recipient);
+    this.#quarantineLeader('its database is damaged', index, successors);
   }
 
-  /** Picks the most up-to-date candidate that is reachable and not quarantined. */
-  transferLeadership(candidates: readonly string[]): void {
-    void this.#options.leadership.resign((name) => this.#mayLead(name, candidates));
+  /** A diverged leader may be succeeded only by a voter of the majority that differs from it. */
+  mayLead(name: string): boolean {
+    return this.#successors?.includes(name) ?? true;
   }
 
-  #mayLead(name: string, candidates: readonly string[]): boolean {
-    return candidates.includes(name) && !this.#options.comparison.isQuarantined(name);
+  #show(alarm: (typeof alarmNames)[CheckKind], finding: string): void {
+    if (finding === '') this.#options.alarms.clear(alarm);
+    else this.#options.alarms.raise(alarm, finding);
   }
 
-  #resign(): void {
-    const fault = this.#ownFault;
-    if (fault === undefined) return;
-    fault.ticks += 1;
-    this.transferLeadership(fault.candidates);
-    if (fault.ticks >= ticksUntilLeaderStops) {
-      this.#options.quarantine.begin(fault.reason, fault.index);
-    }
+  #quarantineLeader(reason: string, index: number, successors: readonly string[]): void {
+    this.#successors ??= successors;
+    this.#options.quarantine.begin(reason, index);
   }
 
   async #send(name: string, order: QuarantineOrder): Promise<void> {

@@ -4,16 +4,17 @@
 // The node raises an alarm, reports not ready and refuses writes, but keeps logging and voting. A
 // follower requests a snapshot, which kills its writer, if the leader applied the entry long ago or
 // has a different one (after `stockade recover --neutralize`). For a leader, see
-// replication/progress/leader-progress.ts.
+// cluster/leadership/ranking.ts.
 
 import { digestEntriesMax, type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { damageAdvice, indicatesCorruption } from '#db/sqlite/damage.ts';
+import { StallCounter } from '#io/stall-counter.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import { entryDigest } from '#log/entry-digest.ts';
 import type { Raft } from '#raft/raft.ts';
-import { type LogIndex, logIndex } from '#raft/types.ts';
+import { logIndex } from '#raft/types.ts';
 import type { ApplyFeed, StuckEntries } from '#replication/apply-feed.ts';
-import type { WriterProgress } from '#replication/progress/writer-progress.ts';
+import type { WriterActivity } from '#replication/writer-activity.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import { callTimeoutMs, stallMs, tickMs } from './limits.ts';
 import type { Quarantine } from './quarantine.ts';
@@ -24,7 +25,7 @@ export interface StallDetectorOptions {
     ApplyFeed,
     'stalledMs' | 'allowedMs' | 'overdueMs' | 'leaderCpuMs' | 'stuckAt' | 'appliedIndex'
   >;
-  readonly writer: Pick<WriterProgress, 'stalledTicks' | 'cpuMs'>;
+  readonly writer: Pick<WriterActivity, 'stalledTicks' | 'cpuMs'>;
   readonly log: Pick<DurableLog, 'read'>;
   readonly calls: PeerCalls;
   readonly quarantine: Quarantine;
@@ -39,8 +40,8 @@ const giveUpFactor = 20;
 
 const digestBytesMax = 1024 * 1024;
 
-/** Consecutive ticks that must see the same entry, so that a suspend raises no alarm. */
-const ticksMin = 3;
+/** For how many ticks the next entry must stay the same, so that a suspend raises no alarm. */
+const ticksMin = 2;
 /** Beyond `allowedMs`, for the COMMIT and the checkpoint, which the leader's time leaves out. */
 const extraCpuMs = 2000;
 
@@ -68,9 +69,7 @@ const readEntryDigests = async (
 export class StallDetector {
   readonly #options: StallDetectorOptions;
   #comparing = false;
-  /** The next entry to apply at the last tick. `#ticks` counts how often it was seen. */
-  #nextIndex: LogIndex | undefined;
-  #ticks = 0;
+  readonly #nextEntry = new StallCounter();
 
   constructor(options: StallDetectorOptions) {
     this.#options = options;
@@ -87,7 +86,7 @@ export class StallDetector {
 
   get isStalled(): boolean {
     const { feed, writer, diskError } = this.#options;
-    if (this.#ticks < ticksMin || feed.stalledMs < stallMs) return false;
+    if (this.#nextEntry.ticks < ticksMin || feed.stalledMs < stallMs) return false;
     if (writer.stalledTicks * tickMs >= stallMs || diskError() !== '') return true;
     return feed.overdueMs >= stallMs && writer.cpuMs >= feed.allowedMs + extraCpuMs;
   }
@@ -95,9 +94,7 @@ export class StallDetector {
   /** Called once a second. Updates the alarm; a stalled follower also queries the leader. */
   tick(leader: string | undefined): void {
     const { alarms, feed } = this.#options;
-    const next = feed.stuckAt?.from;
-    this.#ticks = next !== undefined && next === this.#nextIndex ? this.#ticks + 1 : 1;
-    this.#nextIndex = next;
+    this.#nextEntry.tick(feed.stuckAt?.from);
     const stuck = this.isStalled ? feed.stuckAt : undefined;
     if (stuck === undefined) {
       alarms.clear('apply_stalled');

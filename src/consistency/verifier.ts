@@ -4,7 +4,7 @@
 // replaced its data. The leader acts on differences as usual, but gives it no vote (comparison.ts).
 
 import * as Type from 'typebox';
-import type { Leadership } from '#cluster/membership/leadership.ts';
+import type { Ranking } from '#cluster/leadership/ranking.ts';
 import { backoffMs } from '#io/timers.ts';
 import { parseMessage } from '#json/schema.ts';
 import { count } from '#json/shapes.ts';
@@ -16,8 +16,8 @@ import type { ContentHasher } from './content-hasher.ts';
 export interface VerifierOptions {
   readonly self: string;
   readonly raft: Pick<Raft, 'softState'>;
-  readonly leadership: Pick<Leadership, 'successor' | 'resign'>;
-  readonly comparison: Pick<Comparison, 'verifiedOf' | 'isQuarantined' | 'appliedIndexOf'>;
+  readonly ranking: Pick<Ranking, 'successors' | 'canWrite'>;
+  readonly comparison: Pick<Comparison, 'verifiedOf'>;
   readonly hasher: Pick<ContentHasher, 'lastContent'>;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   /** Has the leader run a content check, and resolves to the body of `/consistency`. */
@@ -33,10 +33,9 @@ const pause = { firstMs: 2000, maxMs: 60_000 };
 const pausePerCheck = 10;
 
 /**
- * An unverified leader would compute new writes from wrong values. It refuses them while it is
- * compared, then tries to pass leadership to a verified voter, and finally accepts them.
+ * An unverified leader would compute new writes from wrong values. It refuses them for this long,
+ * in which it is either compared, or the ranking finds a verified voter.
  */
-const ticksUntilTransfer = 5;
 const ticksUntilWrites = 10;
 
 const advice = 'see "No node is verified" in docs/guides/recovery.md';
@@ -76,7 +75,10 @@ export class Verifier {
   /** Whether this leader should not execute writes yet. */
   get defersWrites(): boolean {
     if (this.isVerified || this.#ticksAsUnverifiedLeader >= ticksUntilWrites) return false;
-    return this.#options.leadership.successor((name) => this.#mayBeVerified(name)) !== undefined;
+    const { ranking, comparison } = this.#options;
+    return ranking.successors.some(
+      ({ node }) => ranking.canWrite(node) && comparison.verifiedOf(node) !== false,
+    );
   }
 
   /** A writer has opened the database. Call it before the writer gets entries. */
@@ -99,26 +101,11 @@ export class Verifier {
     const { raft, alarms, monotonicMs } = this.#options;
     const { role, term, leader } = raft.softState;
     if (this.isVerified && !this.#isAccepted) alarms.clear('values_unverified');
-    if (role === 'leader' && !this.isVerified) this.#tickAsUnverifiedLeader();
+    if (role === 'leader' && !this.isVerified) this.#ticksAsUnverifiedLeader += 1;
     else this.#ticksAsUnverifiedLeader = 0;
     if (this.isVerified || !mayCheck || leader === undefined || this.#isChecking) return;
     if (this.#next.term !== term) this.#next = { term, atMs: 0, attempt: 1 };
     if (monotonicMs() >= this.#next.atMs) void this.#check();
-  }
-
-  #tickAsUnverifiedLeader(): void {
-    const { leadership, comparison } = this.#options;
-    this.#ticksAsUnverifiedLeader += 1;
-    if (this.#ticksAsUnverifiedLeader < ticksUntilTransfer || !this.defersWrites) return;
-    void leadership.resign(
-      (name) =>
-        this.#mayBeVerified(name) && comparison.appliedIndexOf(name) >= this.#unverifiedIndex,
-    );
-  }
-
-  #mayBeVerified(name: string): boolean {
-    const { comparison } = this.#options;
-    return comparison.verifiedOf(name) !== false && !comparison.isQuarantined(name);
   }
 
   async #check(): Promise<void> {

@@ -35,7 +35,12 @@ export interface WitnessesOptions {
 
 const fileName = 'witnesses.json';
 const fileBytesMax = 1024 * 1024;
-const noRecords: WitnessRecords = { confirmedIndex: 0, copies: [], diverged: [] };
+const noRecords: WitnessRecords = {
+  confirmedIndex: 0,
+  copies: [],
+  diverged: [],
+  finding: { index: 0, text: '' },
+};
 /** The sender of a snapshot that was not recorded, as by release 1.4. */
 const unknownSender = '';
 
@@ -67,6 +72,18 @@ export class Witnesses extends EventEmitter<{ diverged: [] }> {
   /** The nodes that were quarantined, each with the last entry at which its data may be wrong. */
   get diverged(): WitnessRecords['diverged'] {
     return this.#records.diverged;
+  }
+
+  /** What the last content check has found, under any leader. Empty if nothing. */
+  get finding(): string {
+    return this.#records.finding.text;
+  }
+
+  /** It replaces any earlier finding, even if a recovery has since shortened the log. */
+  recordFinding(text: string, index: number): void {
+    const last = this.#records.finding;
+    if (text === last.text) return;
+    this.#merge({ ...noRecords, finding: { index: Math.max(index, last.index + 1), text } });
   }
 
   /** Call it before the transfer of a snapshot that ends at `index`. */
@@ -164,6 +181,7 @@ export class Witnesses extends EventEmitter<{ diverged: [] }> {
       confirmedIndex,
       copies: newestBy(copies, ({ from, to }) => `${from} ${to}`),
       diverged: newestBy([...own.diverged, ...other.diverged], ({ name }) => name),
+      finding: other.finding.index > own.finding.index ? other.finding : own.finding,
     };
     if (isDeepStrictEqual(merged, own)) return;
     this.#records = merged;

@@ -62,6 +62,18 @@ export interface Heartbeat extends Envelope {
   readonly readContext: number;
   /** The leader's uncapped commit index. Used only by drivers. */
   readonly leaderCommitIndex?: LogIndex;
+  /** How far the receiver's clock is from the voters' median, if it is wrong. Used only by drivers. */
+  readonly clockSkewMs?: number;
+}
+
+/** What a follower tells its leader about itself. Used only by drivers. */
+export interface NodeReport {
+  /** See cluster/leadership/ranks.ts. */
+  readonly rank: number;
+  /** Its clock, in milliseconds since 1970. */
+  readonly wallMs: number;
+  /** It cannot append to its log. */
+  readonly isFull: boolean;
 }
 
 /** Echoes a heartbeat's `readContext`. `note` is driver data, opaque to the core. */
@@ -71,6 +83,7 @@ export interface HeartbeatReply extends Envelope {
   readonly note?: Uint8Array;
   /** How much of the leader's next message has arrived, if only a part. Used only by drivers. */
   readonly partialBytes?: number;
+  readonly report?: NodeReport;
 }
 
 /**

@@ -55,8 +55,6 @@ export interface Progress {
   readRound: number;
   /** The follower lost acknowledged entries, and has not shown that it has them again. */
   hasLostLog: boolean;
-  /** The follower has stopped applying its log, so leadership must not be transferred to it. */
-  isStalled: boolean;
 }
 
 /** Creates a follower's initial progress. */
@@ -76,7 +74,6 @@ const createProgress = (next: LogIndex, recentlyActive: boolean): Progress => ({
   matchAtHeartbeat: indexZero,
   readRound: 0,
   hasLostLog: false,
-  isStalled: false,
 });
 
 /**

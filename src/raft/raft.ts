@@ -40,7 +40,6 @@ import {
   reportDurable,
   reportLoaded,
   reportSnapshot,
-  reportStalled,
   reportUnreachable,
 } from './reports.ts';
 import { step } from './step.ts';
@@ -56,8 +55,6 @@ export interface Follower {
   readonly needsSnapshot: boolean;
   /** It has responded since the last CheckQuorum, which runs once per election timeout. */
   readonly isActive: boolean;
-  /** It was last reported to have stopped applying its log. */
-  readonly isStalled: boolean;
 }
 
 /** The core's interface. See ready.ts for the driver's obligations. */
@@ -106,10 +103,6 @@ export interface Raft {
   campaign(): void;
   /** A message to the node could not be delivered. */
   reportUnreachable(node: NodeId): void;
-  /**
-   * Reports whether a follower has stopped applying its log. Leadership is not transferred to it.
-   */
-  reportStalled(node: NodeId, isStalled: boolean): void;
   /** Reports whether a requested snapshot was delivered. */
   reportSnapshot(node: NodeId, sent: boolean): void;
   /** Whether ready() has work. Ends the turn, so the proposals so far are sent together. */
@@ -136,7 +129,6 @@ const followersOf = ({ role }: RaftState): readonly Follower[] =>
         match: progress.match,
         needsSnapshot: progress.state === 'snapshot',
         isActive: progress.recentlyActive,
-        isStalled: progress.isStalled,
       }))
     : [];
 
@@ -184,7 +176,6 @@ export const createRaft = (options: RaftOptions, start: RaftStart): Raft => {
       state.role.kind === 'leader' && state.role.progress.get(node)?.hasLostLog === true,
     campaign: () => campaign(state),
     reportUnreachable: (node) => reportUnreachable(state, node),
-    reportStalled: (node, isStalled) => reportStalled(state, node, isStalled),
     reportSnapshot: (node, sent) => reportSnapshot(state, node, sent),
     hasReady: () => hasReady(state),
     ready: () => takeReady(state),

@@ -6,7 +6,6 @@ import { countOwnVote } from './election.ts';
 import { cacheLoaded } from './entry-loads.ts';
 import { becomeProbe, recordProbeSent } from './progress.ts';
 import type { RaftState } from './raft-state.ts';
-import { maybeSendTimeoutNow } from './transfer.ts';
 import { type Entry, indexAfter, type LogIndex, type NodeId } from './types.ts';
 
 /**
@@ -46,15 +45,6 @@ export const reportUnreachable = (state: RaftState, node: NodeId): void => {
   if (state.role.kind !== 'leader') return;
   const progress = state.role.progress.get(node);
   if (progress?.state === 'replicate') becomeProbe(progress);
-};
-
-/** Records whether a follower has stopped applying, which excludes it from leadership transfer. */
-export const reportStalled = (state: RaftState, node: NodeId, isStalled: boolean): void => {
-  if (state.role.kind !== 'leader') return;
-  const progress = state.role.progress.get(node);
-  if (progress === undefined) return;
-  progress.isStalled = isStalled;
-  maybeSendTimeoutNow(state, state.role);
 };
 
 /**

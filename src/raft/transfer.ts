@@ -2,8 +2,7 @@
 // target can win it only with the whole log. So the leader refuses proposals until the target has
 // caught up, and then tells it to campaign (TimeoutNow).
 //
-// Writes stop meanwhile, so the leader gives up after an election timeout. A follower that has
-// stopped applying its log is no target: it would win, and then serve nothing.
+// Writes stop meanwhile, so the leader gives up after an election timeout.
 import { invariant } from '#invariant.ts';
 import { type LeaderState, leaderOf, membershipOf, type RaftState, send } from './raft-state.ts';
 import type { Refusal } from './ready.ts';
@@ -18,7 +17,6 @@ export const transferLeadership = (state: RaftState, to: NodeId): Refusal | unde
   if (!membershipOf(state).voters.includes(to)) {
     return { kind: 'invalid', reason: 'only a voter can become the leader' };
   }
-  if (role.progress.get(to)?.isStalled === true) return { kind: 'target-stalled' };
   role.transfer = { to, elapsedTicks: 0, timeoutNowSent: false };
   maybeSendTimeoutNow(state, role);
   return undefined;
@@ -28,11 +26,9 @@ const sendTimeoutNow = (state: RaftState, to: NodeId): void => {
   send(state, { kind: 'timeout-now', from: state.self, to, term: state.term });
 };
 
-/** Whether a follower has the complete log and is not stalled. */
-const isEligibleTarget = (state: RaftState, role: LeaderState, node: NodeId): boolean => {
-  const progress = role.progress.get(node);
-  return progress?.match === state.log.lastIndex && !progress.isStalled;
-};
+/** Whether a follower has the complete log. */
+const isEligibleTarget = (state: RaftState, role: LeaderState, node: NodeId): boolean =>
+  role.progress.get(node)?.match === state.log.lastIndex;
 
 /** Sends TimeoutNow once, as soon as the target is eligible. */
 export const maybeSendTimeoutNow = (state: RaftState, role: LeaderState): void => {

@@ -45,6 +45,7 @@ import {
   Sequencer,
   type StepDone,
 } from './sequencer.ts';
+import type { WriterSample } from './writer-activity.ts';
 
 const tickMs = 10;
 const seedBytes = 16;
@@ -178,6 +179,18 @@ export class WritePath implements SequencedWriter {
   requestOf(write: SubmittedWrite): WriteRequest {
     const { user, requestId, command, render, deadlineMs, long } = write;
     return { user, requestId, command, render, deadlineMs, long, limit: this.#limitOf(write) };
+  }
+
+  /** A writer that waits for a quorum, or for the next step of a transaction, has nothing to do. */
+  sampleWriter(): WriterSample | undefined {
+    const { sequencer, feed } = this;
+    const { supervisor } = this.#options;
+    const task = sequencer.startedCount + feed.appliedIndex;
+    if (sequencer.isExecuting || feed.isApplying || supervisor.current === undefined) {
+      return { task, activity: supervisor.activity() };
+    }
+    // The entries are being read from the log. The writer's timers must not pass for work on them.
+    return feed.stuckAt === undefined ? undefined : { task, activity: undefined };
   }
 
   stop(): void {
@@ -341,7 +354,7 @@ export class WritePath implements SequencedWriter {
 
   /**
    * A leader whose database reports errors fails each write at once, so none would be seen to
-   * wait. This appends an empty entry, which waits until the database works; see progress/.
+   * wait. This appends an empty entry, which waits until the database works.
    */
   #probeDatabase(): void {
     // The sequencer may be the caller, and may have just checked that the log ends where its batch

@@ -1,9 +1,11 @@
-// Sums up the components of a node for its API servers: its role, its progress, and whether it may
-// serve reads and writes.
+// Sums up the components of a node: for its API servers, its role, its progress, and whether it may
+// serve reads and writes; for the ranking, its faults.
 
 import { EventEmitter } from 'node:events';
+import { stallTicks } from '#cluster/leadership/limits.ts';
+import type { ReportedFaults } from '#cluster/leadership/rank-watch.ts';
+import type { StallAlarms } from '#cluster/leadership/stall-alarms.ts';
 import { type Members, votingNames } from '#cluster/membership/members.ts';
-import type { LinkWatch } from '#cluster/peers/link-watch.ts';
 import type { RemovalNotices } from '#cluster/peers/removal-notice.ts';
 import type { ConsistencyChecker } from '#consistency/consistency-checker.ts';
 import type { NodeName } from '#identity/names.ts';
@@ -14,6 +16,8 @@ import type { Raft } from '#raft/raft.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
 import type { LeaderContact } from '#replication/leader-contact.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
+import type { WriterActivity } from '#replication/writer-activity.ts';
+import type { ApiHealth } from '#server/api/api-health.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
 import type { DiskMonitor } from '#server/disk/disk-monitor.ts';
 import type { Rebuild } from '#server/recovery/rebuild.ts';
@@ -29,10 +33,15 @@ export interface NodeStateOptions {
   readonly contact: LeaderContact;
   readonly checker: ConsistencyChecker;
   readonly disk: DiskMonitor;
-  readonly links: Pick<LinkWatch, 'isCutOff'>;
+  readonly writer: WriterActivity;
+  readonly apiHealth: ApiHealth;
+  readonly links: Pick<StallAlarms, 'isCutOff'>;
   readonly removal: RemovalNotices;
   readonly restore: Pick<Rebuild, 'isLoading' | 'isPending'> | undefined;
 }
+
+/** A node whose next entries take this long to apply is behind. */
+const applyingMsMax = 1000;
 
 /** Emits `view` after each applied batch and change of role, and whenever `publish` is called. */
 export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
@@ -44,7 +53,8 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
   readonly #readyIndex: number;
   /** The last log index at startup, lowered if a leader truncates the log. */
   #startIndex: number;
-  #isReady = false;
+  /** The database is open, and has what was committed before the start. */
+  #hasStarted = false;
   #publishedMs = 0;
 
   constructor(options: NodeStateOptions) {
@@ -59,13 +69,42 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
     feed.on('blocked', () => this.publish());
     // Not after a killed write, which must not take the node out of a load balancer.
     feed.on('lost', () => {
-      this.#isReady = false;
+      this.#hasStarted = false;
     });
   }
 
   /** Resolves when a leader is known and all entries committed before the start are applied. */
   get serving(): Promise<void> {
     return this.#serving.promise;
+  }
+
+  get faults(): ReportedFaults {
+    const { feed, writer, disk, apiHealth, checker, removal } = this.#options;
+    return {
+      logStalled: disk.stalledTicks >= stallTicks,
+      diskFull: disk.isFull,
+      processStalled: writer.stalledTicks >= stallTicks || checker.isStalled || apiHealth.isStalled,
+      apiFailing: apiHealth.isFailing,
+      dataUnusable: checker.refusesReads,
+      notServing: this.phase !== 'running' || removal.removed || !apiHealth.isRunning,
+      unverified: !checker.isVerified,
+      behind: feed.stalledMs >= applyingMsMax || !this.#isReady,
+    };
+  }
+
+  /** Whether a load balancer should send requests here. */
+  get #isReady(): boolean {
+    const { checker, disk, links, removal, contact } = this.#options;
+    return (
+      this.#hasStarted &&
+      this.phase === 'running' &&
+      !removal.removed &&
+      checker.canServe &&
+      disk.canAppend &&
+      !links.isCutOff &&
+      // Without this, a rolling restart would proceed while this node awaits a snapshot.
+      !contact.isCatchingUp
+    );
   }
 
   /** Whether this node is the leader and its data can be trusted, as background work requires. */
@@ -110,21 +149,20 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
 
   publish(): void {
     const { raft, feed, supervisor } = this.#options;
-    this.#isReady ||=
+    this.#hasStarted ||=
       feed.appliedIndex >= this.#readyIndex &&
       raft.softState.leader !== undefined &&
       supervisor.current !== undefined &&
       !this.#isRestoring &&
       !this.isCatchingUp;
-    if (this.#isReady) this.#serving.resolve();
+    if (this.#hasStarted) this.#serving.resolve();
     const view = this.view();
     this.#publishedMs = view.atMs;
     this.emit('view', view);
   }
 
   view(): ViewPush {
-    const { self, raft, feed, supervisor, members, contact, checker, disk, links, removal } =
-      this.#options;
+    const { self, raft, feed, supervisor, members, contact, checker } = this.#options;
     const { role, term, leader } = raft.softState;
     const record = leader === undefined ? undefined : members.record(leader);
     const ages = contact.ages(feed.appliedIndex);
@@ -142,15 +180,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
       commitIndex: raft.commitIndex,
       appliedIndex: feed.appliedIndex,
       schemaIndex: feed.schemaIndex,
-      // Without `contact`, a rolling restart would proceed while this node awaits a snapshot.
-      ready:
-        this.#isReady &&
-        this.phase === 'running' &&
-        checker.canServe &&
-        disk.canAppend &&
-        !links.isCutOff &&
-        !removal.removed &&
-        !contact.isCatchingUp,
+      ready: this.#isReady,
       quarantined: checker.refusesReads,
       catchingUp: this.isCatchingUp || this.#isLoading,
       generation: supervisor.installCount,

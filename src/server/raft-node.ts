@@ -6,14 +6,16 @@ import { openBackups } from '#backup/open-backups.ts';
 import { Webhook } from '#cdc/webhook.ts';
 import { AddressRefresh } from '#cluster/bootstrap/address-refresh.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
+import { pollIfOlder, serveHealth } from '#cluster/leadership/health-poll.ts';
+import { Leadership } from '#cluster/leadership/leadership.ts';
+import { rankingTickMs } from '#cluster/leadership/limits.ts';
+import { RankWatch } from '#cluster/leadership/rank-watch.ts';
 import { FormatSwitch } from '#cluster/membership/format-switch.ts';
-import { Leadership } from '#cluster/membership/leadership.ts';
 import { Members } from '#cluster/membership/members.ts';
 import { MembershipChanges } from '#cluster/membership/membership-changes.ts';
 import { MembershipMaintenance } from '#cluster/membership/membership-maintenance.ts';
 import { RecordChanges } from '#cluster/membership/record-changes.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import { healthPollIntervalMs, PeerHealth } from '#cluster/peers/peer-health.ts';
 import { Peers } from '#cluster/peers/peers.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { ConsistencyChecker } from '#consistency/consistency-checker.ts';
@@ -31,12 +33,12 @@ import { type LogEvents, openConsensus } from '#replication/consensus.ts';
 import { LeaderContact } from '#replication/leader-contact.ts';
 import { LeaderTasks } from '#replication/leader-tasks.ts';
 import { LogCompactor } from '#replication/log-compactor.ts';
-import { progressTickMs } from '#replication/progress/limits.ts';
 import { RaftClock } from '#replication/raft-clock.ts';
 import { RaftDriver } from '#replication/raft-driver.ts';
 import { RaftMetrics } from '#replication/raft-metrics.ts';
 import { ReadRounds } from '#replication/read-rounds.ts';
 import { WritePath } from '#replication/write-path.ts';
+import { WriterActivity } from '#replication/writer-activity.ts';
 import { ApiHealth } from '#server/api/api-health.ts';
 import { DiskMonitor } from '#server/disk/disk-monitor.ts';
 import { levelOf, Quota } from '#server/disk/disk-space.ts';
@@ -55,7 +57,6 @@ import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { Maintenance } from './maintenance.ts';
 import { NodeState } from './node-state.ts';
 import { type OutsideFiles, reportStalledFiles } from './outside-files.ts';
-import { ProgressWatch } from './progress-watch.ts';
 
 export interface RaftNodeOptions {
   readonly config: NodeConfig;
@@ -179,10 +180,28 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     throw new CodedError('not_leader', 'the contacted node is not the leader');
   });
 
-  // Membership.
+  // Who leads. The components that report faults follow below.
+  const rankWatch: RankWatch = new RankWatch({
+    self: nodeId(self),
+    raft,
+    faults: () => state.faults,
+    mayLead: (name) => checker.mayLead(name),
+    canAppend: () => disk.canAppend,
+    transport,
+    electionMs,
+    wallMs: () => clock.wallMs(),
+    alarms,
+  });
+  const { ranking } = rankWatch;
+  driver.addAnnotator((message) => rankWatch.annotate(message));
+  driver.on('received', (messages) => rankWatch.receive(messages));
+  logEvents.on('synced', (microseconds) => rankWatch.disk.recordSync(microseconds / 1000));
+  feed.on('applied', (_batch, entries) => rankWatch.recordApplied(entries));
+  serveHealth(calls, rankWatch, () => feed.stalledMs);
   const leadership = new Leadership({
     self,
     raft,
+    ranking,
     driver,
     sequencer,
     transport,
@@ -193,6 +212,8 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     clock,
     log,
   });
+
+  // Membership.
   const records = new RecordChanges({ raft, driver, members, clock });
   opened.defer(() => records.close());
   const membership = new MembershipChanges({
@@ -250,7 +271,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   members.on('change', () => profiles.updateSoon());
   driver.on('role', () => profiles.updateSoon());
 
-  // The health of the disk, the peers and the data.
+  // The health of the disk, the API and the data.
   const usedBytes = () => supervisor.current?.calls.usedBytes();
   const disk = new DiskMonitor({
     files,
@@ -260,6 +281,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     driver,
     sequencer,
     leadership,
+    fullVoters: () => rankWatch.followers.blockingFullVoters,
     quota: new Quota({ bytesMax: config.db.quotaBytes, usedBytes, alarms }),
     segmentBytes: config.raft.segmentBytes,
     reusableBytes: () => supervisor.current?.calls.reusableBytes(),
@@ -270,38 +292,11 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   opened.defer(() => disk.stop());
   const apiHealth = new ApiHealth(alarms, clock);
   if (config.audit.onFailure === 'refuse') {
-    alarms.on('change', () =>
-      apiHealth.reportAudit(alarms.active.some(({ name }) => name === 'audit_failed')),
-    );
+    alarms.on('change', () => {
+      apiHealth.isAuditRefusing = alarms.active.some(({ name }) => name === 'audit_failed');
+    });
   }
-  const peerHealth = new PeerHealth({
-    self,
-    apiHealth,
-    acceptsWrites: (): boolean => state.view().ready && state.writeRefusal(true) === undefined,
-    raft,
-    transport,
-    calls,
-    feed,
-    disk,
-    diskMs: (): number => Math.max(progress.disk.latencyMs, disk.pendingMs),
-    leadership,
-    alarms,
-    clock,
-  });
-  const progress = new ProgressWatch({
-    self: nodeId(self),
-    raft,
-    driver,
-    logEvents,
-    transport,
-    writes,
-    supervisor,
-    leadership,
-    peerHealth,
-    isStorageStalled: (): boolean => disk.isStalled || checker.isStalled || apiHealth.isStalled,
-    electionMs,
-    alarms,
-  });
+  const writer = new WriterActivity();
   const checker = new ConsistencyChecker({
     self,
     directory,
@@ -310,11 +305,11 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     raftLog,
     driver,
     feed,
-    writer: progress.writer,
+    writer,
     members,
     transport,
     calls,
-    leadership,
+    ranking,
     supervisor,
     diskError: () => supervisor.diskError || (disk.isStalled ? 'its disk does not respond' : ''),
     alarms,
@@ -424,7 +419,9 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     contact,
     checker,
     disk,
-    links: progress.links,
+    writer,
+    apiHealth,
+    links: rankWatch.stalls,
     removal,
     restore: restore ?? rebuild,
   });
@@ -475,11 +472,13 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   // Readiness and quarantine change with alarms, and must not seem to lag behind them.
   alarms.on('change', () => queueMicrotask(() => state.publish()));
   const every = (ms: number, work: () => unknown): void => void opened.use(setInterval(work, ms));
-  every(healthPollIntervalMs, () => {
+  every(rankingTickMs, () => {
     apiHealth.tick();
-    peerHealth.poll();
+    writer.tick(writes.sampleWriter());
+    rankWatch.tick();
+    for (const name of raft.membership.voters) void pollIfOlder(name, calls, rankWatch, electionMs);
+    driver.drain();
   });
-  every(progressTickMs, () => progress.tick());
   every(checkerTickMs, () => checker.tick());
   if (backups !== undefined) every(storeFilePollMs, () => storeFile.poll());
   every(peersIntervalMs, () => peers.update());
@@ -525,7 +524,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     membership,
     formatSwitch,
     apiHealth,
-    peerHealth,
+    ranking,
     profiles,
     disk,
     checker,
@@ -540,7 +539,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     stop: async (): Promise<void> => {
       state.phase = 'closing';
       await backups?.archiver.flush();
-      await leadership.resign();
+      await leadership.handOver();
       await running.disposeAsync();
     },
   };

@@ -300,11 +300,11 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
       const drains = mode === 'drain' && members.committed.members.length > 1;
       await node.leadership.prepareToStop();
       state.phase = 'draining';
+      // The leader may be stopping too, and must not choose this node as its successor.
+      node.ranking.refresh();
       state.publish();
       certificates.stop();
       await admin.close();
-      // Another voter may have begun to stop since the last poll, and would be a poor successor.
-      await node.peerHealth.refresh();
       const { term } = node.raft.softState;
       await Promise.all([
         node.leadership.handOver(),

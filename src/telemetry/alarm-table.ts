@@ -39,13 +39,13 @@ const table = {
     severity: 'page',
     alertAfterMinutes: 2,
     action: 'Check the disk or the links that the message names.',
-    guide: 'docs/guides/operations.md#a-leader-that-makes-no-progress',
+    guide: 'docs/guides/operations.md#who-leads',
   },
   link_stalled: {
     severity: 'page',
     alertAfterMinutes: 1,
     action: 'Check the network between the nodes, its firewalls and its MTU.',
-    guide: 'docs/guides/operations.md#a-leader-that-makes-no-progress',
+    guide: 'docs/guides/operations.md#who-leads',
   },
   disk_full: {
     severity: 'page',
@@ -65,7 +65,7 @@ const table = {
     severity: 'page',
     alertAfterMinutes: 2,
     action: 'Find the cause of the exits in the log of the node.',
-    guide: 'docs/guides/operations.md#a-leader-that-cannot-serve',
+    guide: 'docs/guides/operations.md#who-leads',
   },
   outcomes_differ: {
     severity: 'page',
@@ -127,7 +127,7 @@ const table = {
     severity: 'ticket',
     alertAfterMinutes: 2,
     action: 'Check the health, the load and the I/O limits of the disk.',
-    guide: 'docs/guides/operations.md#a-leader-that-makes-no-progress',
+    guide: 'docs/guides/operations.md#who-leads',
   },
   memory_low: {
     severity: 'ticket',

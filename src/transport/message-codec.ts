@@ -152,6 +152,7 @@ const heartbeatFrom = (message: proto.Heartbeat): PeerMessage => ({
   ...(message.leaderCommitIndex > 0 && {
     leaderCommitIndex: logIndex(message.leaderCommitIndex),
   }),
+  ...(message.clockSkewMs > 0 && { clockSkewMs: message.clockSkewMs }),
 });
 
 const heartbeatReplyFrom = (message: proto.HeartbeatReply): PeerMessage => ({
@@ -160,4 +161,7 @@ const heartbeatReplyFrom = (message: proto.HeartbeatReply): PeerMessage => ({
   readContext: message.readContext,
   ...(message.note.length > 0 && { note: message.note }),
   ...(message.partialBytes > 0 && { partialBytes: message.partialBytes }),
+  ...(message.report && { report: reportFrom(message.report) }),
 });
+
+const reportFrom = ({ rank, wallMs, isFull }: proto.NodeReport) => ({ rank, wallMs, isFull });

@@ -4,7 +4,9 @@ import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Comparison } from '#consistency/comparison.ts';
 import { Verifier, type VerifierOptions } from '#consistency/verifier.ts';
+import type { Follower } from '#raft/raft.ts';
 import { nodeId, term } from '#raft/types.ts';
+import { rankingOf } from '#test/cluster/leadership/support.ts';
 
 type Nodes = readonly {
   readonly id: string;
@@ -14,7 +16,7 @@ type Nodes = readonly {
 
 /** Node `b`, whose content at entry 9 is `x`. It has replayed entry 5 without a digest. */
 const replicaIn = (leader: string, nodes: Nodes, { unverifiedIndex = 5 } = {}) => {
-  const seen = { checks: 0, alarm: '', transfers: 0 };
+  const seen = { checks: 0, alarm: '' };
   const stored: number[] = [];
   const comparison = new Comparison();
   const softState = {
@@ -25,12 +27,7 @@ const replicaIn = (leader: string, nodes: Nodes, { unverifiedIndex = 5 } = {}) =
   const verifier = new Verifier({
     self: 'b',
     raft: { softState } as VerifierOptions['raft'],
-    leadership: {
-      successor: (isEligible) => [nodeId('a')].find((name) => isEligible?.(name)),
-      resign: async (isEligible) => {
-        seen.transfers += Number(isEligible?.(nodeId('a')));
-      },
-    },
+    ranking: rankingOf({ followers: [{ node: nodeId('a') } as Follower] }),
     comparison,
     hasher: { lastContent: { appliedIndex: 9, digest: 'x' } },
     alarms: {
@@ -107,15 +104,13 @@ test('a verified database is not checked', async () => {
 });
 
 test('an unverified leader defers writes, for a while, if a verified voter could lead', async () => {
-  const { verifier, comparison, seen, tick } = replicaIn('b', [node('a', '', true)]);
+  const { verifier, comparison, tick } = replicaIn('b', [node('a', '', true)]);
   const note = { appliedIndex: 9, marks: [], quarantined: false };
   comparison.record('a', { ...note, verified: false });
   assert.equal(verifier.defersWrites, false);
   comparison.record('a', { ...note, verified: true });
-  await tick(4);
-  assert.deepEqual([verifier.defersWrites, seen.transfers], [true, 0]);
+  await tick(9);
+  assert.equal(verifier.defersWrites, true);
   await tick(1);
-  assert.deepEqual([verifier.defersWrites, seen.transfers], [true, 1]);
-  await tick(5);
   assert.equal(verifier.defersWrites, false);
 });

@@ -129,3 +129,16 @@ test('a copy does not outvote the outcomes of another replica either', async (t)
   leader.recordCopy('a', 'c', 10);
   assert.equal(result().kind, 'no-majority');
 });
+
+test('the finding of a content check outlasts its leader and restarts, until a later check', async (t) => {
+  const { state, start, elect, at } = openMembers(t, three);
+  (await elect('a')).recordFinding('b differs', 50);
+  await at('a').exchange();
+  state.down.add('a');
+  start('c');
+  assert.equal((await elect('c')).finding, 'b differs');
+  at('c').recordFinding('', 40);
+  await at('c').exchange();
+  state.down.clear();
+  assert.equal((await elect('a')).finding, '');
+});

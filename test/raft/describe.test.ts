@@ -53,8 +53,6 @@ test('a leader shows followers that are paused or need a snapshot', () => {
     cluster.deliverAll();
   }
   assert.match(node.raft.describe(), /; c snapshot match=2 next=3 snapshot=3/);
-  node.raft.reportStalled(b, true);
-  assert.match(node.raft.describe(), /; b replicate match=3 next=4 stalled;/);
 });
 
 test('a Ready shows load requests and alarms', () => {

@@ -308,7 +308,7 @@ test('an invalid membership is reported with the reason', () => {
 
 test('only a leader reports follower progress', () => {
   const node = createLeader(['a', 'b', 'c']);
-  const follower = { needsSnapshot: false, isActive: true, isStalled: false };
+  const follower = { needsSnapshot: false, isActive: true };
   assert.deepEqual(node.raft.followers, [
     { node: b, match: 2, ...follower },
     { node: c, match: 2, ...follower },

@@ -197,50 +197,17 @@ test('3.10 proposals are refused during a transfer, until it times out', () => {
   assert.equal(node.raft.propose(command('x')).kind, 'accepted');
 });
 
-test('3.10 a stalled voter is not sent TimeoutNow, even if it stalls during the transfer', () => {
+test('4.2.2 a removed leader transfers leadership to a voter that has its log', () => {
   const node = createLeader();
-  const timeoutNowTargets = (): readonly string[] => {
-    node.cluster.settle('a');
-    return node.sent().flatMap(({ kind, to }) => (kind === 'timeout-now' ? [to] : []));
-  };
-  node.raft.reportStalled(b, true);
+  node.raft.proposeConfiguration([{ kind: 'remove', node: a }], new Uint8Array(0));
+  node.cluster.settle('a');
+  node.sent();
+  const sent = [b, c].flatMap((from) => node.receive(acceptedBy(from, 2, 3)));
+  assert.equal(node.raft.softState.role, 'follower');
   assert.deepEqual(
-    node.raft.followers.map(({ node: name, isStalled }) => `${name} ${isStalled}`),
-    ['b true', 'c false'],
+    sent.flatMap(({ kind, to }) => (kind === 'timeout-now' ? [to] : [])),
+    ['b'],
   );
-  assert.deepEqual(node.raft.transferLeadership(b), { kind: 'target-stalled' });
-  node.raft.propose(command('x'));
-  assert.equal(node.raft.transferLeadership(c), undefined);
-  node.raft.reportStalled(c, true);
-  node.receive(acceptedBy(c, 2, 3));
-  assert.deepEqual(timeoutNowTargets(), [], 'its log is complete, but it is stalled');
-  node.raft.reportStalled(c, false);
-  assert.deepEqual(timeoutNowTargets(), ['c']);
-});
-
-test('4.2.2 a removed leader transfers leadership only to a voter that is not stalled', () => {
-  const remove = (stalled: readonly (typeof b)[]): readonly string[] => {
-    const node = createLeader();
-    for (const name of stalled) node.raft.reportStalled(name, true);
-    node.raft.proposeConfiguration([{ kind: 'remove', node: a }], new Uint8Array(0));
-    node.cluster.settle('a');
-    node.sent();
-    const sent = [b, c].flatMap((from) => node.receive(acceptedBy(from, 2, 3)));
-    assert.equal(node.raft.softState.role, 'follower');
-    return sent.flatMap(({ kind, to }) => (kind === 'timeout-now' ? [to] : []));
-  };
-  assert.deepEqual(remove([]), ['b']);
-  assert.deepEqual(remove([b]), ['c']);
-  assert.deepEqual(remove([b, c]), []);
-});
-
-test('stall reports apply only to followers in the current term', () => {
-  const node = createLoneNode(contentsWith(['a', 'b', 'c']));
-  node.raft.reportStalled(b, true);
-  node.becomeLeader();
-  for (const from of [b, c]) node.receive(acceptedBy(from, 2, 2));
-  node.raft.reportStalled(nodeId('x'), true);
-  assert.ok(node.raft.followers.every(({ isStalled }) => !isStalled));
 });
 
 test('3.10 only another voter can be the target', () => {

@@ -147,7 +147,7 @@ export const openNodePair = async (t: TestContext): Promise<readonly [PairedNode
 /** Resolves when `successor` is the leader, has applied its log, and is known to `other`. */
 export const makeLeader = (successor: PairedNode, other: PairedNode): Promise<true> =>
   eventually(`${successor.name} is the leader`, async () => {
-    if (other.raftNode.state.view().role === 'leader') void other.raftNode.leadership.resign();
+    if (other.raftNode.state.view().role === 'leader') await other.raftNode.leadership.handOver();
     const { role, appliedIndex, inheritedIndex } = successor.raftNode.state.view();
     const isKnown = other.raftNode.state.view().leader?.name === successor.name;
     return role === 'leader' && appliedIndex > inheritedIndex && isKnown;

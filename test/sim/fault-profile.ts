@@ -2,6 +2,10 @@
 // seeds, so that none masks another.
 import type { Random } from '#test/raft/random.ts';
 
+/** In runs with slow faults, the election timeout is a tenth of the real one, as are all times. */
+export const timeScale = 10;
+export const secondMs = 1000 / timeScale;
+
 /** Chances are from 0 to 1; `...EveryMs` is a mean, Infinity for never. */
 export interface FaultProfile {
   readonly lossChance: number;

@@ -2,7 +2,7 @@
 import type { Message } from '#raft/message.ts';
 import type { NodeId } from '#raft/types.ts';
 import { describeMessage } from '#test/raft/describe-ready.ts';
-import { hasRecordedStoreId, runOnNode, type SimNode } from './sim-node.ts';
+import { hasRecordedStoreId, type Incarnation, runOnNode, type SimNode } from './sim-node.ts';
 import type { World } from './world.ts';
 
 /** A connection between two store IDs. It ends when either is no longer accepted. */
@@ -61,7 +61,11 @@ export const createSimNetwork = (): SimNetwork => {
       return;
     }
     world.trace(() => describeMessage(message));
-    runOnNode(world, target, ({ node }) => node.raft.step(message), target.incarnation);
+    const receive = ({ node, rankWatch }: Incarnation): void => {
+      node.raft.step(message);
+      rankWatch?.receive([message]);
+    };
+    runOnNode(world, target, receive, target.incarnation);
   };
 
   const drop = (world: World, message: Message): void => {

@@ -1,5 +1,6 @@
 // A simulated node: its persistent state and its running process. The process may crash at any side
 // effect, such as a send, a write or an apply.
+import type { RankWatch } from '#cluster/leadership/rank-watch.ts';
 import { CodedError } from '#errors.ts';
 import { systemErrorCode } from '#io/file-system.ts';
 import { configurationCodec } from '#protocol/configuration-codec.ts';
@@ -25,6 +26,7 @@ import {
   type TestNode,
   type TestNodeHooks,
 } from '../raft/test-node.ts';
+import { timeScale } from './fault-profile.ts';
 import { type DiskOptions, SimDisk } from './sim-disk.ts';
 import { applyCommand } from './workload.ts';
 import type { World } from './world.ts';
@@ -41,7 +43,10 @@ export interface Incarnation {
   values: Map<string, string>;
   /** When the pending sync began, if there is one. */
   syncingSinceMs: number | undefined;
-  onSynced?: (tookMs: number) => void;
+  /** Set in runs with slow faults. */
+  rankWatch?: RankWatch;
+  /** On a leader in such a run: whether it has applied the writes of earlier terms, as reads need. */
+  hasInheritedWrites?: () => boolean;
   turnScheduled: boolean;
 }
 
@@ -200,7 +205,7 @@ const scheduleSync = (world: World, sim: SimNode, incarnation: Incarnation): voi
   const delayMs = isSlow ? random.below(300) : random.below(profile.syncMsMax * 10) / 10;
   const sync = (): void => {
     incarnation.syncingSinceMs = undefined;
-    incarnation.onSynced?.(world.queue.now - sinceMs);
+    incarnation.rankWatch?.disk.recordSync(timeScale * (world.queue.now - sinceMs));
     // Sync some or all pending writes together, as batching would.
     syncSome(world, sim, incarnation, 1 + random.below(incarnation.node.disk.unsynced.length));
   };
@@ -243,7 +248,7 @@ const createHooks = (
   send(message: Message) {
     maybeCrash(world, sim, 'before sending a message');
     world.checks.onSend(incarnationOf().node, message);
-    world.send(message);
+    world.send(incarnationOf().rankWatch?.annotate(message) ?? message);
   },
   onReady(ready: Ready) {
     maybeCrash(world, sim, 'before processing a Ready');

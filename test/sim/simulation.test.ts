@@ -86,14 +86,6 @@ test('a blocked node gets a snapshot from a leader whose disk was once rolled ba
   runWorkloads(1_731_269_111);
 });
 
-test('writes resume if the writer of the leader is slow while its log is fast', () => {
-  for (const seed of [1_731_268_812, 1_731_269_153, 1_731_269_404]) runWithSlowFaults(seed);
-});
-
-test('a batch of many writes crosses slow links in time', () => {
-  runWithSlowFaults(1_698_874_092);
-});
-
 test('the same seed gives the same run', () => {
   const [first, second] = [1, 2].map(() =>
     runSeed({ seed: 77, workload: 'sequencer', steps, trace: true }),

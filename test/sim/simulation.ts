@@ -9,6 +9,7 @@ import { DataFormats } from './data-format.ts';
 import { EntryRegistry } from './entry-registry.ts';
 import { createEventQueue } from './event-queue.ts';
 import { drawFaultProfile, noFaults } from './fault-profile.ts';
+import { checkLeadership } from './leadership-check.ts';
 import { createSimClients, type Workload } from './sim-clients.ts';
 import type { DiskOptions } from './sim-disk.ts';
 import { createSimNetwork } from './sim-network.ts';
@@ -31,7 +32,7 @@ export interface RunOptions {
   readonly acceptsAnyStoreId?: boolean;
   /** Starts on the old release, and upgrades to the next data format. See data-format.ts. */
   readonly switchesFormat?: boolean;
-  /** For `sequencer`: begins with one slow fault alone, and then adds them to the others. */
+  /** For `sequencer`: begins with leadership-check.ts, and then adds slow faults to the others. */
   readonly hasSlowFaults?: boolean;
 }
 
@@ -147,7 +148,7 @@ export const runSeed = (options: RunOptions): RunResult => {
     for (const sim of nodes) start(world, sim);
     clients.start(world);
     if (hasSlowFaults) {
-      world.slow.checkAvailability(clients);
+      checkLeadership(world, clients);
       world.profile = profile;
       world.slow.start();
     }

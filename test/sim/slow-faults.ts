@@ -1,38 +1,57 @@
-// Things that are slow or never answer, while heartbeats go on: a node's log, its writer, and the
-// links that carry its entries.
+// Faults during which heartbeats go on, so that only the ranking can replace a leader that has one.
 import type { Message } from '#raft/message.ts';
 import type { NodeId } from '#raft/types.ts';
 import { leadersOf } from './disk-faults.ts';
-import { noFaults } from './fault-profile.ts';
-import type { Workload } from './sim-clients.ts';
+import { noFaults, secondMs } from './fault-profile.ts';
 import { runOnNode } from './sim-node.ts';
 import type { World } from './world.ts';
 
-/** The simulated election timeout is a tenth of the real one, and so are all other times. */
-export const timeScale = 10;
-const secondMs = 1000 / timeScale;
+/** How a fault shows in the ranks: on any node, only while its node leads, or not at all. */
+export const faultKinds = {
+  'a hung log': 'always',
+  'a full disk': 'always',
+  'syncs of 2 s': 'always',
+  'syncs of 250 ms': 'always',
+  'a hung API server': 'always',
+  'a failing API': 'always',
+  'unusable data': 'always',
+  'unverified data': 'always',
+  'a fast clock': 'always',
+  'a slow clock': 'always',
+  'hung links': 'always',
+  'a hung writer': 'while leading',
+  'an API that its clients crash': 'while leading',
+  'links that drop large packets': 'while leading',
+  'a stop ahead': 'never',
+  'slow links': 'never',
+  'a slow writer': 'never',
+} as const;
 
-const parts = ['log', 'writer', 'links'] as const;
-type Part = (typeof parts)[number];
+export type FaultKind = keyof typeof faultKinds;
 
-/** What a slow part adds to each operation. */
-const delaysMs: Readonly<Record<Part, number>> = {
-  log: 2 * secondMs,
-  writer: secondMs,
-  links: secondMs,
-};
-const hungPollMs = 20;
+export const allFaultKinds = Object.keys(faultKinds) as readonly FaultKind[];
 
-const pauseMsMax = 15 * secondMs;
-const observedMs = 25 * secondMs;
-
-interface SlowFault {
+export interface SlowFault {
   readonly node: NodeId;
-  readonly part: Part;
-  readonly kind: 'slow' | 'hung';
+  readonly kind: FaultKind;
 }
 
+/** What a fault adds to each operation of the log or the writer. Infinity if none completes. */
+const delaysMs: Readonly<Record<'log' | 'writer', Partial<Record<FaultKind, number>>>> = {
+  log: {
+    'a hung log': Infinity,
+    'a full disk': Infinity,
+    'syncs of 2 s': 2 * secondMs,
+    'syncs of 250 ms': secondMs / 4,
+  },
+  writer: { 'a hung writer': Infinity, 'a slow writer': secondMs },
+};
+const hungPollMs = 20;
+const clockErrorMs = 15_000;
+
 export class SlowFaults {
+  /** Clients pause longer, so that minutes can be simulated. */
+  isQuiet = false;
   readonly #worldOf: () => World;
   readonly #active = new Set<SlowFault>();
 
@@ -40,55 +59,65 @@ export class SlowFaults {
     this.#worldOf = worldOf;
   }
 
+  has(node: NodeId, kind: FaultKind): boolean {
+    return this.#kindsOf(node).includes(kind);
+  }
+
+  isApiFailing(node: NodeId): boolean {
+    const isLeader = leadersOf(this.#worldOf()).some(({ id }) => id === node);
+    if (isLeader && this.has(node, 'an API that its clients crash')) return true;
+    return this.has(node, 'a failing API');
+  }
+
+  servesReads(node: NodeId): boolean {
+    const kinds: readonly FaultKind[] = ['a hung API server', 'unusable data'];
+    return !this.isApiFailing(node) && !kinds.some((kind) => this.has(node, kind));
+  }
+
+  acceptsWrites(node: NodeId): boolean {
+    return this.#active.size === 0 || (this.servesReads(node) && !this.has(node, 'a full disk'));
+  }
+
+  /** In real milliseconds. */
+  clockErrorMsOf(node: NodeId): number {
+    if (this.has(node, 'a fast clock')) return clockErrorMs;
+    return this.has(node, 'a slow clock') ? -clockErrorMs : 0;
+  }
+
+  /** Whether the keepalives of the connection for entries arrive. */
+  isBulkLinkUp(node: NodeId, peer: NodeId): boolean {
+    const world = this.#worldOf();
+    if (world.nodeOf(peer)?.incarnation === undefined) return false;
+    return world.isConnected(peer, node) && !this.#isOnLink(node, peer, 'hung links');
+  }
+
   /** Runs `operation` when that part of the node would complete it. */
-  pass(node: NodeId, part: Part, operation: () => void): void {
+  pass(node: NodeId, part: 'log' | 'writer', operation: () => void): void {
     const { queue } = this.#worldOf();
-    const kind = this.#kindOf(node, part);
-    if (kind === 'hung') queue.schedule(hungPollMs, () => this.pass(node, part, operation));
-    else if (kind === 'slow') queue.schedule(delaysMs[part], operation);
+    const delayMs = Math.max(0, ...this.#kindsOf(node).map((kind) => delaysMs[part][kind] ?? 0));
+    if (delayMs === Infinity) queue.schedule(hungPollMs, () => this.pass(node, part, operation));
+    else if (delayMs > 0) queue.schedule(delayMs, operation);
     else operation();
   }
 
   /** The delay that faulty links add to a message. Infinity if it never arrives. */
-  delayMsOf({ kind, from, to }: Message): number {
-    if (kind !== 'append' && kind !== 'append-reply') return 0;
-    const fault = this.#kindOf(from, 'links') ?? this.#kindOf(to, 'links');
-    if (fault === undefined) return 0;
-    return fault === 'slow' ? delaysMs.links : Number.POSITIVE_INFINITY;
+  delayMsOf(message: Message): number {
+    const { kind, from, to } = message;
+    if (this.#active.size === 0 || (kind !== 'append' && kind !== 'append-reply')) return 0;
+    const isLarge = kind === 'append' && message.entries.some((entry) => entry.kind === 'command');
+    if (isLarge && this.#isOnLink(from, to, 'links that drop large packets')) return Infinity;
+    if (this.#isOnLink(from, to, 'hung links')) return Infinity;
+    return this.#isOnLink(from, to, 'slow links') ? secondMs : 0;
   }
 
-  /**
-   * Gives one voter of a healthy cluster a lasting fault. If the others are a quorum, writes must
-   * resume within 15 s, after at most one change of leader. Otherwise a leader must remain.
-   */
-  checkAvailability(clients: Workload): void {
-    const world: World = this.#worldOf();
-    const { queue, random, checks } = world;
-    while (clients.completed === 0) queue.runNext();
-    const leader = leadersOf(world)[0]?.incarnation?.node ?? world.fail('there is no leader');
-    const { voters } = leader.raft.membership;
-    const fault = this.#begin(random.chance(0.8) ? leader.id : random.pick(voters));
-    const description = `with ${fault.kind} ${fault.part} on ${fault.node}`;
-    const electionsBefore = checks.leaders.size;
-    const endMs = queue.now + observedMs;
-    let last = { completed: clients.completed, atMs: queue.now };
-    while (queue.now < endMs && queue.runNext()) {
-      if (clients.completed > last.completed)
-        last = { completed: clients.completed, atMs: queue.now };
-      if (voters.length >= 3 && queue.now - last.atMs > pauseMsMax)
-        world.fail(`writes stop ${description}`);
-    }
-    const changes = checks.leaders.size - electionsBefore;
-    if (changes > (fault.node === leader.id ? 1 : 0))
-      world.fail(`the leader changes needlessly ${description}`);
-    if (leadersOf(world).length === 0) world.fail(`there is no leader ${description}`);
-    if (voters.length >= 3 && fault.part === 'log' && leadersOf(world)[0]?.id === fault.node) {
-      world.fail(`the leader stays ${description}`);
-    }
-    this.#active.clear();
+  begin(fault: SlowFault): void {
+    const world = this.#worldOf();
+    world.counts.slowFaults += 1;
+    world.trace(() => `${fault.node} has ${fault.kind}`);
+    this.#active.add(fault);
   }
 
-  /** Adds slow faults, and leaders that step down at any moment, until fault injection stops. */
+  /** Adds faults, and leaders that step down at any moment, until fault injection stops. */
   start(): void {
     const world = this.#worldOf();
     const { queue, random } = world;
@@ -97,7 +126,8 @@ export class SlowFaults {
       const target = random.pick([...leadersOf(world), random.pick(world.nodes)]);
       if (random.chance(0.3)) runOnNode(world, target, ({ node }) => node.raft.stepDown());
       else {
-        const fault = this.#begin(target.id);
+        const fault = { node: target.id, kind: random.pick(allFaultKinds) };
+        this.begin(fault);
         queue.schedule(random.below(12 * secondMs), () => this.#active.delete(fault));
       }
       this.start();
@@ -108,17 +138,11 @@ export class SlowFaults {
     this.#active.clear();
   }
 
-  #begin(node: NodeId): SlowFault {
-    const world = this.#worldOf();
-    const { random, counts } = world;
-    const fault = { node, part: random.pick(parts), kind: random.pick(['slow', 'hung'] as const) };
-    counts.slowFaults += 1;
-    world.trace(() => `${node} has ${fault.kind} ${fault.part}`);
-    this.#active.add(fault);
-    return fault;
+  #isOnLink(from: NodeId, to: NodeId, kind: FaultKind): boolean {
+    return this.has(from, kind) || this.has(to, kind);
   }
 
-  #kindOf(node: NodeId, part: Part): SlowFault['kind'] | undefined {
-    return [...this.#active].find((fault) => fault.node === node && fault.part === part)?.kind;
+  #kindsOf(node: NodeId): readonly FaultKind[] {
+    return [...this.#active].filter((fault) => fault.node === node).map(({ kind }) => kind);
   }
 }

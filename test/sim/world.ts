@@ -73,9 +73,9 @@ export interface Counts {
   formatsSwitchedBySnapshot: number;
   /** Nodes that returned to the old release. */
   downgrades: number;
-  /** See slow-faults.ts, and how leaders without progress tried to give up leading. */
+  /** See slow-faults.ts, and how the ranking has replaced leaders. */
   slowFaults: number;
-  stalledHandOvers: number;
+  leaderChanges: number;
   stalledStepDowns: number;
 }
 
@@ -129,7 +129,7 @@ export const createCounts = (): Counts => ({
   formatsSwitchedBySnapshot: 0,
   downgrades: 0,
   slowFaults: 0,
-  stalledHandOvers: 0,
+  leaderChanges: 0,
   stalledStepDowns: 0,
 });
 

@@ -73,9 +73,16 @@ const samples: readonly PeerMessage[] = [
     commitIndex: logIndex(8),
     readContext: 0,
     leaderCommitIndex: logIndex(9),
+    clockSkewMs: 15_000,
   },
   { kind: 'heartbeat-reply', ...envelope, readContext: 77 },
   { kind: 'heartbeat-reply', ...envelope, readContext: 0, note: Buffer.from('a note') },
+  {
+    kind: 'heartbeat-reply',
+    ...envelope,
+    readContext: 0,
+    report: { rank: 2, wallMs: 1_700_000_000_000, isFull: true },
+  },
   { kind: 'timeout-now', ...envelope },
 ];
 

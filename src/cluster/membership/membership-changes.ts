@@ -3,6 +3,7 @@
 // or register its own new key.
 
 import { X509Certificate } from 'node:crypto';
+import type { Leadership } from '#cluster/leadership/leadership.ts';
 import type { ChangeOf, ClusterChange } from '#cluster/peers/cluster-change.ts';
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError } from '#errors.ts';
@@ -17,7 +18,6 @@ import { certificateIdOf } from '#tls/deny-list.ts';
 import { formerKeyPins } from '#tls/key-history.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
 import type { Transport } from '#transport/transport.ts';
-import type { Leadership } from './leadership.ts';
 import { type Members, votingNames } from './members.ts';
 import {
   asVoter,

@@ -159,7 +159,7 @@ export const peerCalls = {
   ),
   /** To a voter: the members, with their current addresses. */
   introduce: define(13, none, list(memberSchema, 1024)),
-  /** To a voter: its clock, for how long its database has made no progress, and its disk. */
+  /** Between voters, of which one runs 1.4; see cluster/leadership/health-poll.ts. */
   health: define(
     12,
     none,

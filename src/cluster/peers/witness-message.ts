@@ -17,6 +17,8 @@ export const witnessRecordsSchema = Type.Object({
   copies: list(Type.Object({ from: name, to: name, index: count() })),
   /** Nodes that were quarantined. Their data may have been wrong up to this entry. */
   diverged: list(Type.Object({ name, index: count() })),
+  /** The message of `content_differs` after the content check at this entry, or empty. */
+  finding: Type.Object({ index: count(), text: Type.String({ maxLength: 65_536 }) }),
 });
 
 export type WitnessRecords = Readonly<Type.Static<typeof witnessRecordsSchema>>;

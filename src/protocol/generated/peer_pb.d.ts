@@ -143,6 +143,7 @@ export interface Heartbeat {
   commitIndex: number;
   readContext: number;
   leaderCommitIndex: number;
+  clockSkewMs: number;
 }
 
 export declare const HeartbeatSchema: Schema<Heartbeat>;
@@ -154,9 +155,18 @@ export interface HeartbeatReply {
   readContext: number;
   note: Uint8Array;
   partialBytes: number;
+  report: NodeReport | null;
 }
 
 export declare const HeartbeatReplySchema: Schema<HeartbeatReply>;
+
+export interface NodeReport {
+  rank: number;
+  wallMs: number;
+  isFull: boolean;
+}
+
+export declare const NodeReportSchema: Schema<NodeReport>;
 
 export interface OutcomeNote {
   version: number;

@@ -391,6 +391,11 @@ const descriptor = {
            "type": "uint64",
            "id": 6,
            "protoName": "leader_commit_index"
+          },
+          "clockSkewMs": {
+           "type": "uint64",
+           "id": 7,
+           "protoName": "clock_skew_ms"
           }
          }
         },
@@ -421,6 +426,28 @@ const descriptor = {
            "type": "uint64",
            "id": 6,
            "protoName": "partial_bytes"
+          },
+          "report": {
+           "type": "NodeReport",
+           "id": 7
+          }
+         }
+        },
+        "NodeReport": {
+         "fields": {
+          "rank": {
+           "type": "uint32",
+           "id": 1
+          },
+          "wallMs": {
+           "type": "uint64",
+           "id": 2,
+           "protoName": "wall_ms"
+          },
+          "isFull": {
+           "type": "bool",
+           "id": 3,
+           "protoName": "is_full"
           }
          }
         },
@@ -512,6 +539,7 @@ export const VoteRequestSchema = { descriptor, name: '.stockade.peer.v1.VoteRequ
 export const VoteReplySchema = { descriptor, name: '.stockade.peer.v1.VoteReply' };
 export const HeartbeatSchema = { descriptor, name: '.stockade.peer.v1.Heartbeat' };
 export const HeartbeatReplySchema = { descriptor, name: '.stockade.peer.v1.HeartbeatReply' };
+export const NodeReportSchema = { descriptor, name: '.stockade.peer.v1.NodeReport' };
 export const OutcomeNoteSchema = { descriptor, name: '.stockade.peer.v1.OutcomeNote' };
 export const OutcomeMarkSchema = { descriptor, name: '.stockade.peer.v1.OutcomeMark' };
 export const TimeoutNowSchema = { descriptor, name: '.stockade.peer.v1.TimeoutNow' };

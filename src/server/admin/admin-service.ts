@@ -134,14 +134,14 @@ const describeNode = (node: RaftNode, notReadyReason: string): AdminStatus => {
 
 /** What this node knows without asking: its own lag and, as the leader, that of its followers. */
 const lagOf = (
-  { identity, writes, checker, peerHealth }: RaftNode,
+  { identity, writes, checker }: RaftNode,
   { name, up }: AdminMember,
 ): Pick<AdminMember, 'lagEntries' | 'applyingSeconds'> => {
   const { feed, commitIndex } = writes;
-  const [appliedIndex, applyingMs = 0] =
+  const [appliedIndex, applyingMs] =
     name === identity.name
       ? [feed.appliedIndex, feed.stalledMs]
-      : [checker.appliedIndexOf(name), peerHealth.applyingMsOf(name)];
+      : [checker.appliedIndexOf(name), 0];
   if (!up || appliedIndex === undefined) return {};
   return {
     lagEntries: Math.max(0, commitIndex - appliedIndex),

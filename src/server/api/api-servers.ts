@@ -322,7 +322,8 @@ export class ApiServers {
   #setStalled(server: ApiServerProcess, isStalled: boolean): void {
     if (server.isStalled === isStalled) return;
     server.isStalled = isStalled;
-    this.#options.health?.reportStalled(this.#running.some((other) => other.isStalled));
+    const { health } = this.#options;
+    if (health !== undefined) health.isStalled = this.#running.some((other) => other.isStalled);
   }
 
   #onExit(server: ApiServerProcess): void {

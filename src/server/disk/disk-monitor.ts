@@ -1,12 +1,13 @@
 // Reacts to a full or unresponsive disk: raises alarms and refuses writes. For a full one it also
-// suspends the log, gives up leadership and frees the reserve file. Each measure is undone when the
-// disk recovers. Whether a stall ends the leadership is decided in replication/progress.
+// suspends the log and frees the reserve file. Each measure is undone when the disk recovers.
+// Whether a fault ends the leadership is decided in cluster/leadership/ranking.ts.
 
 import type { EventEmitter } from 'node:events';
 import { join } from 'node:path';
-import type { Leadership } from '#cluster/membership/leadership.ts';
+import type { Leadership } from '#cluster/leadership/leadership.ts';
 import { databaseSizes, fileBytes } from '#db/storage/database-files.ts';
 import type { FileSystem, FileSystemSpace } from '#io/file-system.ts';
+import { StallCounter } from '#io/stall-counter.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
@@ -27,7 +28,6 @@ import {
   reserveBytesOf,
   segmentsAhead,
   stallPolls,
-  transferIntervalMs,
 } from './disk-space.ts';
 
 export interface DiskMonitorOptions {
@@ -39,7 +39,9 @@ export interface DiskMonitorOptions {
   readonly logEvents: EventEmitter<LogEvents>;
   readonly driver: Pick<RaftDriver, 'on' | 'pendingAppend'>;
   readonly sequencer: Pick<Sequencer, 'outcomesUnknown'>;
-  readonly leadership: Pick<Leadership, 'isLeader' | 'resign'>;
+  readonly leadership: Pick<Leadership, 'isLeader'>;
+  /** On the leader: the voters that cannot append, if there is no quorum without them. */
+  readonly fullVoters: () => readonly string[];
   readonly quota: Pick<Quota, 'poll' | 'writeRefusal'>;
   /** The Raft log grows in steps of this size. */
   readonly segmentBytes: number;
@@ -52,11 +54,12 @@ export interface DiskMonitorOptions {
 const levelMessages: Readonly<Record<DiskState['level'], string>> = {
   ok: 'the disk has free space again: writes are accepted',
   low: 'the disk is nearly full: new writes are refused, unless the database has enough free pages',
-  critical: 'disk space is critically low: this node cannot append entries or be the leader',
+  critical:
+    'disk space is critically low: this node cannot append entries, and leaves the leadership to a voter that can',
 };
 
 const stallMessage =
-  'the Raft log has been unwritable for several seconds: this node refuses writes and gives up leadership until the disk recovers. ';
+  'the Raft log has been unwritable for several seconds: this node refuses writes, and leaves the leadership to a voter that can write, until the disk recovers. ';
 const stallCauses = {
   full: 'The disk has no space for this node: free some, or check its quota',
   unresponsive: 'The disk does not respond: check the kernel log and the health of the disk',
@@ -71,36 +74,31 @@ export class DiskMonitor {
   readonly #options: DiskMonitorOptions;
   readonly #watch: DiskWatch;
   readonly #reserve: ReserveFile;
-  readonly #stall: LogStall;
+  /** An append stays pending if the disk hangs or a quota is exhausted. No call fails then. */
+  readonly #appendStall = new StallCounter();
   /** Probed separately: on a frozen file system readers hang, so no write reaches the log. */
-  readonly #probeStall = new LogStall(() => (this.#isProbing ? this.#probes : undefined));
+  readonly #probeStall = new StallCounter();
   #probes = 0;
   /** Measured only while space is low. */
   #reusableBytes = 0;
   #isCounting = false;
-  /** On the leader: the voters that cannot append, if there is no quorum without them. */
   #fullVoters = '';
   #isProbing = false;
   /** A log write failed for lack of space, whatever the file system reports as free. */
   #isLogFull = false;
   #timer: NodeJS.Timeout | undefined;
   #filler: NodeJS.Immediate | undefined;
-  /** Polls since the last attempt to transfer leadership. */
-  #pollsSinceTransfer = 0;
 
   /** Measures free space, but takes no action before `start`. */
   constructor(options: DiskMonitorOptions) {
     this.#options = options;
     this.#watch = new DiskWatch(options.files, options.directory);
     this.#reserve = new ReserveFile(options.files, options.directory);
-    this.#stall = new LogStall(() => options.driver.pendingAppend);
     options.logEvents.on('diskFull', (full) => {
       this.#isLogFull = full;
-      if (full) this.#transferLeadership();
+      this.#abandonWritesIfBlocked();
     });
-    options.driver.on('role', ({ role }) => {
-      if (role !== 'leader' && this.#isBlocked) this.#abandonWrites();
-    });
+    options.driver.on('role', () => this.#abandonWritesIfBlocked());
   }
 
   get state(): DiskState {
@@ -116,14 +114,19 @@ export class DiskMonitor {
     return this.#reusableBytes;
   }
 
-  /** Whether disk writes have stopped completing. */
-  get isStalled(): boolean {
-    return this.#stall.isStalled || this.#probeStall.isStalled;
+  /** The polls for which a write to the disk has been pending. */
+  get stalledTicks(): number {
+    return Math.max(this.#appendStall.ticks, this.#probeStall.ticks);
   }
 
-  /** For at least how long the oldest pending append has waited. */
-  get pendingMs(): number {
-    return this.#stall.pendingMs;
+  /** Whether disk writes have stopped completing. */
+  get isStalled(): boolean {
+    return this.stalledTicks >= stallPolls;
+  }
+
+  /** Whether the log lacks space. */
+  get isFull(): boolean {
+    return this.#isLogFull || this.#watch.state.level === 'critical';
   }
 
   /** Whether this node can append to its log. */
@@ -131,28 +134,16 @@ export class DiskMonitor {
     return !this.isStalled && this.#watch.state.level !== 'critical';
   }
 
-  /** Whether appends are blocked indefinitely. */
-  get #isBlocked(): boolean {
-    return this.#isLogFull || this.isStalled;
-  }
-
   /** Why a write is refused, if it is. `frees`: the write can only free space. */
   writeRefusal(frees: boolean): BackendRefusal | undefined {
     const { level } = this.#watch.state;
-    if (this.#isLogFull || level === 'critical') return refused('disk_full', lowSpaceMessage);
+    if (this.isFull) return refused('disk_full', lowSpaceMessage);
     if (this.#fullVoters !== '') return refused('disk_full', noQuorumMessage(this.#fullVoters));
     if (level === 'low' && !frees && !this.#hasReusableSpace()) {
       return refused('disk_full', `${lowSpaceMessage}; DELETE and DROP are still accepted`);
     }
     if (!this.isStalled) return frees ? undefined : this.#options.quota.writeRefusal;
     return refused('not_ready', 'the disk of the leader does not respond; try again later');
-  }
-
-  /** Reports the voters that cannot append. Empty if the leader has a quorum without them. */
-  setFullVoters(names: readonly string[]): void {
-    if (names.join(', ') === this.#fullVoters) return;
-    this.#fullVoters = names.join(', ');
-    this.#updateAlarm();
   }
 
   start(): void {
@@ -165,13 +156,13 @@ export class DiskMonitor {
     void this.#options.quota.poll();
     if (this.#attempt(() => this.#watch.poll(), 'free disk space cannot be determined'))
       this.#applyLevel();
+    this.#fullVoters = this.#options.fullVoters().join(', ');
+    this.#updateAlarm();
     void this.#countReusable();
     const isCritical = this.#watch.state.level === 'critical';
     if (isCritical) this.#releaseReserveIfFull();
     this.#checkLog(isCritical);
-    if (!isCritical && !this.#isLogFull) return;
-    this.#pollsSinceTransfer += 1;
-    if (this.#pollsSinceTransfer * pollIntervalMs >= transferIntervalMs) this.#transferLeadership();
+    this.#abandonWritesIfBlocked();
   }
 
   stop(): void {
@@ -189,7 +180,6 @@ export class DiskMonitor {
     } else log.error({ freeBytes, totalBytes, space: level }, levelMessages[level]);
     this.#updateAlarm();
     raftLog.hold(level === 'critical');
-    if (level === 'critical') this.#transferLeadership();
     if (level === 'ok') this.#fillReserve();
   }
 
@@ -225,9 +215,10 @@ export class DiskMonitor {
   }
 
   #checkLog(isSuspended: boolean): void {
-    const { alarms, leadership } = this.#options;
-    this.#stall.poll(isSuspended);
-    this.#probeStall.poll(false);
+    const { alarms, driver } = this.#options;
+    // A log that is suspended on purpose has not stalled.
+    this.#appendStall.tick(isSuspended ? undefined : driver.pendingAppend);
+    this.#probeStall.tick(this.#isProbing ? this.#probes : undefined);
     this.#probe();
     if (!this.isStalled) {
       alarms.clear('log_stalled');
@@ -237,7 +228,6 @@ export class DiskMonitor {
       'log_stalled',
       stallMessage + stallCauses[this.#isLogFull ? 'full' : 'unresponsive'],
     );
-    if (!leadership.isLeader) this.#abandonWrites();
   }
 
   #probe(): void {
@@ -248,16 +238,11 @@ export class DiskMonitor {
     });
   }
 
-  #transferLeadership(): void {
-    this.#pollsSinceTransfer = 0;
-    const { leadership } = this.#options;
-    if (leadership.isLeader) void leadership.resign();
-    else this.#abandonWrites();
-  }
-
   /** The new leader decides the fate of pending writes, and this disk may never record it. */
-  #abandonWrites(): void {
-    this.#options.sequencer.outcomesUnknown(Number.POSITIVE_INFINITY);
+  #abandonWritesIfBlocked(): void {
+    const { leadership, sequencer } = this.#options;
+    if (leadership.isLeader || !(this.isFull || this.isStalled)) return;
+    sequencer.outcomesUnknown(Number.POSITIVE_INFINITY);
   }
 
   #releaseReserveIfFull(): void {
@@ -305,37 +290,6 @@ export const freeReserveForStart = (files: FileSystem, directory: string): boole
   if (space.freeBytes >= reserveBytesOf(space)) return false;
   return new ReserveFile(files, directory).release();
 };
-
-/**
- * Detects an append that stays pending for seconds, because the disk hangs or a quota is exhausted.
- * No call fails in that case, so nothing else would report it.
- */
-class LogStall {
-  readonly #pendingAppend: () => number | undefined;
-  #oldest: number | undefined;
-  /** Consecutive polls that saw the same append. Unlike elapsed time, a pause counts only once. */
-  #polls = 0;
-
-  /** @param pendingAppend the number of the oldest append that is not durable, if any */
-  constructor(pendingAppend: () => number | undefined) {
-    this.#pendingAppend = pendingAppend;
-  }
-
-  get isStalled(): boolean {
-    return this.#polls > stallPolls;
-  }
-
-  get pendingMs(): number {
-    return Math.max(0, this.#polls - 1) * pollIntervalMs;
-  }
-
-  /** @param isSuspended the log is suspended on purpose, which is not a stall */
-  poll(isSuspended: boolean): void {
-    const oldest = isSuspended ? undefined : this.#pendingAppend();
-    this.#polls = oldest === undefined ? 0 : oldest === this.#oldest ? this.#polls + 1 : 1;
-    this.#oldest = oldest;
-  }
-}
 
 /** Total size of the files directly in a directory. */
 const directoryBytes = (directory: string, files: FileSystem): number =>

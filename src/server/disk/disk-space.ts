@@ -14,7 +14,7 @@ const mib = 1024 * 1024;
 const lowBytesMax = 1024 * mib;
 const lowShare = 0.1;
 
-/** Below this, the node gives up leadership and stops appending to its log. */
+/** Below this, the node stops appending to its log. */
 const criticalBytesMax = 256 * mib;
 const criticalShare = 0.025;
 
@@ -30,9 +30,6 @@ export const pollIntervalMs = 1000;
 /** An append that is still pending after this many further polls raises an alarm. */
 export const stallPolls = 5;
 
-/** How often a leader with a full disk retries a leadership transfer. */
-export const transferIntervalMs = 5000;
-
 /** The reserve is enough for a start and a checkpoint on an otherwise full disk. */
 const reserveBytesMax = 64 * mib;
 const reserveShare = 0.01;
@@ -40,7 +37,7 @@ const reserveShare = 0.01;
 /** Small enough not to block the event loop. */
 const reserveChunkBytes = 1 * mib;
 
-/** At `low`, new writes are refused. At `critical`, the node neither appends nor leads. */
+/** At `low`, new writes are refused. At `critical`, the node appends nothing. */
 export type DiskLevel = 'ok' | 'low' | 'critical';
 
 export interface DiskState extends FileSystemSpace {

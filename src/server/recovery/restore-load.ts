@@ -4,7 +4,7 @@ import type { BackupOrigin } from '#backup/restore/fetch-main.ts';
 import { openRestoreSource, type RestoreSource } from '#backup/restore/fetch-process.ts';
 import { describeOtherEngines } from '#backup/restore/other-engines.ts';
 import { ProgressReporter } from '#backup/restore/progress.ts';
-import type { Leadership } from '#cluster/membership/leadership.ts';
+import type { Leadership } from '#cluster/leadership/leadership.ts';
 import { describeRebuiltIndexes } from '#db/sqlite/damage.ts';
 import { CodedError } from '#errors.ts';
 import { LoadReplication } from '#http/service/load.ts';

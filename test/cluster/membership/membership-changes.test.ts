@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { Leadership } from '#cluster/membership/leadership.ts';
+import { Leadership } from '#cluster/leadership/leadership.ts';
 import { Members } from '#cluster/membership/members.ts';
 import { MembershipChanges } from '#cluster/membership/membership-changes.ts';
 import { withoutMember } from '#cluster/membership/membership-records.ts';
@@ -17,10 +17,10 @@ import type { Message } from '#raft/message.ts';
 import { createRaft } from '#raft/raft.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
 import { ClusterRecords } from '#replication/cluster-records.ts';
+import { idleSequencer, rankingOf } from '#test/cluster/leadership/support.ts';
 import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
 import { createDriver } from '#test/replication/events.ts';
 import { materialOf } from '#test/transport/nodes.ts';
-import { idleSequencer } from './support.ts';
 
 const names = ['n1', 'n2', 'n3'];
 const [self, other, third] = names.map(nodeId);
@@ -110,6 +110,7 @@ const createLeader = (context: TestContext) => {
     records,
     leadership: new Leadership({
       ...options,
+      ranking: rankingOf(raft),
       sequencer: idleSequencer(),
       catchUpMs: 0,
       blockMs: 0,

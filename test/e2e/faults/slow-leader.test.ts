@@ -16,7 +16,7 @@ import { assertReplicasMatch, compactLog } from '#test/e2e/support/writes.ts';
 /** On a busy machine, the default timeout would cause elections that hide or fake the rule's. */
 const settings = 'raft:\n  electionMs: 3000\ndb:\n  transactionBlockMs: 120000\n';
 
-test('a cluster judges its leader by progress', needsFileFaults, async (t) => {
+test('a cluster replaces a leader that makes no progress', needsFileFaults, async (t) => {
   const faulty = await FaultyCluster.prepare(3, settings);
   t.after(() => faulty.remove());
   await faulty.start();
@@ -56,6 +56,14 @@ test('a cluster judges its leader by progress', needsFileFaults, async (t) => {
       const isDone = await tryWrite(follower, bytes, 5000);
       return isDone && ((await cluster.leader(follower.at)) ?? leader.at) !== leader.at;
     });
+
+  // First, because it needs a fit voter, and one that has given way is impaired for a minute.
+  await t.test('its syncs are far slower than those of the others', async () => {
+    const { leader, followers } = await recover();
+    leader.files.delay({ path: leader.data, kinds: ['sync'] }, 2000);
+    await writeUntilReplaced(leader, followers[0]);
+    await leader.waitForAlarm('disk_slow');
+  });
 
   await t.test('its writer hangs before anything is logged', async () => {
     const { leader, followers } = await recover();
@@ -100,20 +108,6 @@ test('a cluster judges its leader by progress', needsFileFaults, async (t) => {
     await followers[0].waitForReady();
   });
 
-  await t.test('its syncs are far slower than those of the others', async () => {
-    const { leader, followers } = await recover();
-    leader.files.delay({ path: leader.data, kinds: ['sync'] }, 2000);
-    await writeUntilReplaced(leader, followers[0]);
-    await leader.waitForAlarm('disk_slow');
-  });
-
-  await t.test('its writer waits seconds for the disk, while its syncs are fast', async () => {
-    const { leader, followers } = await recover();
-    leader.files.delay({ path: join(leader.data, 'writer.marker'), kinds: ['write'] }, 2500);
-    await writeUntilReplaced(leader, followers[0]);
-    await leader.waitForAlarm('disk_slow');
-  });
-
   await t.test('its links carry heartbeats, but no large packets', async () => {
     const { leader, followers } = await recover();
     for (const { at } of followers) proxy.stallLarge(leader.at, at, 1400);
@@ -133,7 +127,7 @@ test('a cluster judges its leader by progress', needsFileFaults, async (t) => {
     assert.ok(await tryWrite(leader));
     await paused.waitForAlarm('log_stalled');
     for (const { at } of followers) proxy.stallLarge(leader.at, at, 1400);
-    // The health calls queue behind this write, so the leader never hears that the disk is back.
+    // Everything but heartbeats queues behind this write, and the leader must hear that the disk is back.
     assert.equal(await tryWrite(leader, 4000, 1000), false);
     paused.files.heal();
     await writeUntilReplaced(leader, other, 4000);

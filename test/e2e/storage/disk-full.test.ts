@@ -1,32 +1,14 @@
 // Fills a real, small file system. Mounting it requires root.
 import assert from 'node:assert/strict';
-import {
-  appendFileSync,
-  existsSync,
-  readFileSync,
-  rmSync,
-  statfsSync,
-  statSync,
-  truncateSync,
-  writeFileSync,
-} from 'node:fs';
+import { appendFileSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
-import { mountSmallDisk } from '#test/small-disk.ts';
+import { fillDisk, mountSmallDisk } from '#test/small-disk.ts';
 
 const mib = 1024 * 1024;
-
-/** Fills the disk with an unrelated file, leaving the given number of bytes. */
-const fillDisk = (directory: string, freeBytes: number): void => {
-  const ballast = join(directory, 'ballast');
-  const { bavail, bsize } = statfsSync(directory);
-  const excessBytes = bavail * bsize - freeBytes;
-  appendFileSync(ballast, Buffer.alloc(Math.max(0, excessBytes)));
-  if (excessBytes < 0) truncateSync(ballast, Math.max(0, statSync(ballast).size + excessBytes));
-};
 
 const levelOf = async (cluster: Cluster): Promise<string> => {
   const response = await cluster.request(0, '/status');

@@ -246,8 +246,9 @@ export class Cluster {
     options: readonly string[] = [],
     count = 3,
     program = stockadeProgram,
+    parent?: string,
   ): Promise<Cluster> {
-    const directory = newDirectory();
+    const directory = newDirectory(parent);
     const portBase = await prepare(directory, count);
     for (const name of ['n1', 'n2', 'n3'].slice(0, count))
       appendFileSync(join(directory, name, 'node.yaml'), settings);

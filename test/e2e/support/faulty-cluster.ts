@@ -1,6 +1,7 @@
 // A cluster whose disks and links a test can slow down, hang or fail. Nothing restarts its nodes.
 import { dirname, join } from 'node:path';
 import { requires, requiresThat } from '#test/e2e/infrastructure/programs.ts';
+import { stockadeProgram } from '#test/programs.ts';
 import { Cluster, eventually } from './cluster.ts';
 import { type FileFault, FileFaults } from './file-faults.ts';
 import type { PeerProxy } from './peer-proxy.ts';
@@ -24,6 +25,10 @@ export class FaultyNode {
   readonly directory: string;
   readonly data: string;
   readonly files: FileFaults;
+  /** What `start` runs. A test may set that of another release. */
+  program = stockadeProgram;
+  /** If set, the node's clock is ahead by the milliseconds in this file. */
+  clockShiftFile: string | undefined;
   readonly #cluster: Cluster;
   #process: RunningCommand | undefined;
 
@@ -44,7 +49,15 @@ export class FaultyNode {
   /** Runs the node with further options of `stockade run`. */
   start(...options: readonly string[]): void {
     const args = ['run', '--config', join(this.directory, 'node.yaml'), ...options];
-    this.#process = new RunningCommand(args, { wrapper: this.files.wrapper });
+    const { program, clockShiftFile } = this;
+    this.#process = new RunningCommand(args, {
+      wrapper: this.files.wrapper,
+      program,
+      ...(clockShiftFile && {
+        preload: new URL('./shifted-clock.ts', import.meta.url),
+        environment: { CLOCK_SHIFT_FILE: clockShiftFile },
+      }),
+    });
   }
 
   async kill(): Promise<void> {

@@ -18,6 +18,8 @@ export class RunningCommand {
       readonly input?: string;
       /** That of another release. */
       readonly program?: string;
+      /** A module that the process imports first. */
+      readonly preload?: URL;
       readonly cwd?: string;
       readonly environment?: Readonly<Record<string, string>>;
       /** A command that executes the rest of its arguments. */
@@ -26,6 +28,7 @@ export class RunningCommand {
   ) {
     const { program = stockadeProgram } = options;
     const node = [runtimeOf(program), '--disable-warning=ExperimentalWarning'];
+    if (options.preload !== undefined) node.push('--import', options.preload.href);
     const [file = '', ...words] = [...(options.wrapper ?? []), ...node, program, ...args];
     this.#child = spawn(file, words, {
       stdio: ['pipe', 'pipe', 'pipe'],

@@ -12,8 +12,10 @@ const open = () => {
   );
   /** Lets time pass. Returns whether the API is failing, followed by the alarms. */
   const after = (seconds: number) => {
-    nowMs += seconds * 1000;
-    health.tick();
+    for (let count = 0; count < seconds; count++) {
+      nowMs += 1000;
+      health.tick();
+    }
     return [health.isFailing, ...alarms];
   };
   return { health, after };
@@ -39,19 +41,6 @@ test("a restart that does not finish is a fault, unlike the node's slow start", 
   assert.deepEqual(after(600), [true, 'api_failed']);
 });
 
-test('slow restarts add up, so that a busy machine does not delay the handover', () => {
-  const { health, after } = open();
-  const restart = () => {
-    health.reportRunning(0);
-    health.reportExit();
-    const state = after(3);
-    health.reportRunning(1);
-    return state;
-  };
-  assert.deepEqual([restart(), after(60), restart()], [[false], [false], [false]]);
-  assert.deepEqual(restart(), [true, 'api_failed']);
-});
-
 test('readers that cannot start are a fault with an alarm of their own', () => {
   const { health, after } = open();
   health.reportReaders('they exit at once');
@@ -60,14 +49,8 @@ test('readers that cannot start are a fault with an alarm of their own', () => {
   assert.deepEqual([after(1), after(60)], [[true], [false]]);
 });
 
-test('a fault that returns must stay away twice as long, until an hour passes without one', () => {
+test('a fault ends after a minute without it', () => {
   const { health, after } = open();
-  const assertRecoversIn = (minutes: number): void => {
-    for (let exits = 0; exits < 10; exits++) health.reportExit();
-    assert.deepEqual(after(minutes * 60 - 1), [true, 'api_failed']);
-    assert.deepEqual(after(1), [false]);
-  };
-  for (const minutes of [1, 2, 4, 8, 16, 32, 32]) assertRecoversIn(minutes);
-  after(3600);
-  assertRecoversIn(1);
+  for (let exits = 0; exits < 10; exits++) health.reportExit();
+  assert.deepEqual([after(59), after(1)], [[true, 'api_failed'], [false]]);
 });

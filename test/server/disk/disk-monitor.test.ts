@@ -99,11 +99,6 @@ test('startup frees the reserve only if the disk is too full to start', () =>
     assert.equal(freeReserveForStart(files, directory), false);
   }));
 
-const leaderThat = (resigns: () => unknown): DiskMonitorOptions['leadership'] => ({
-  isLeader: true,
-  resign: async () => void resigns(),
-});
-
 /** A monitor whose log has no pending appends by default. */
 const createMonitor = (
   options: Partial<DiskMonitorOptions> & Pick<DiskMonitorOptions, 'files' | 'directory'>,
@@ -121,21 +116,20 @@ const createMonitor = (
     driver: createDriver(),
     sequencer: { outcomesUnknown: () => undefined },
     whenWritable: (done) => done(),
-    leadership: leaderThat(() => undefined),
+    leadership: { isLeader: true },
+    fullVoters: () => [],
     ...options,
   });
 };
 
-test('at the critical level the monitor suspends the log, resigns and finally frees the reserve; recovery undoes this', () =>
+test('at the critical level the monitor suspends the log, reports the fault and finally frees the reserve; recovery undoes this', () =>
   inDirectory(async (directory) => {
     const space = { freeBytes: 100 * gib };
     const held: boolean[] = [];
-    let transfers = 0;
     const monitor = createMonitor({
       files: createDisk(space),
       directory,
       raftLog: { hold: (value) => held.push(value) },
-      leadership: leaderThat(() => (transfers += 1)),
     });
     monitor.start();
     try {
@@ -145,16 +139,13 @@ test('at the critical level the monitor suspends the log, resigns and finally fr
       space.freeBytes = gib - 1;
       monitor.poll();
       assert.equal(monitor.state.level, 'low');
-      assert.deepEqual(held, [false, false]);
+      assert.deepEqual([held, monitor.isFull], [[false, false], false]);
       space.freeBytes = 200 * mib;
       monitor.poll();
       assert.equal(monitor.state.level, 'critical');
       assert.equal(held.at(-1), true);
-      assert.equal(transfers, 1);
+      assert.equal(monitor.isFull, true);
       assert.equal(monitor.reserveBytes, 64 * mib);
-      // A failed transfer is retried, but not on every poll.
-      for (let polls = 0; polls < 10; polls++) monitor.poll();
-      assert.equal(transfers, 3);
       space.freeBytes = 10 * mib;
       monitor.poll();
       assert.equal(monitor.reserveBytes, 0);
@@ -193,7 +184,7 @@ test('a stalled append raises an alarm and refuses writes until it completes', (
     assert.equal(monitor.isStalled, true);
     assert.match(alarms.active[0]?.message ?? '', /The disk does not respond/);
     assert.equal(monitor.writeRefusal(true)?.code, 'not_ready');
-    assert.equal(monitor.pendingMs, 5000);
+    assert.equal(monitor.stalledTicks, 5);
     pendingAppend = undefined;
     poll(1);
     assert.equal(monitor.isStalled, false);
@@ -202,21 +193,17 @@ test('a stalled append raises an alarm and refuses writes until it completes', (
     monitor.stop();
   }));
 
-test('a log that exceeds a file system quota gives up leadership at once', () =>
+test('a log that exceeds a file system quota is full at once', () =>
   inDirectory((directory) => {
-    let transfers = 0;
     const logEvents = new EventEmitter<LogEvents>();
     const monitor = createMonitor({
       logEvents,
       files: createDisk({ freeBytes: 100 * gib }),
       directory,
-      leadership: leaderThat(() => (transfers += 1)),
     });
     logEvents.emit('diskFull', true);
-    assert.equal(transfers, 1);
+    assert.equal(monitor.isFull, true);
     assert.equal(monitor.writeRefusal(true)?.code, 'disk_full');
-    for (let polls = 0; polls < 5; polls++) monitor.poll();
-    assert.equal(transfers, 2);
     logEvents.emit('diskFull', false);
     assert.equal(monitor.writeRefusal(false), undefined);
     monitor.stop();
@@ -250,7 +237,6 @@ test('a frozen file system is a stall even without a pending append', () =>
       directory,
       whenWritable: (thaw) => probes.push(thaw),
       alarms: { raise: (name) => events.push(name), clear: () => undefined },
-      leadership: leaderThat(() => events.push('transfer')),
     });
     for (let polls = 0; polls < 7; polls++) monitor.poll();
     assert.deepEqual([probes.length, monitor.canAppend], [1, false]);
@@ -279,7 +265,9 @@ test('on a low disk, free pages count only while the logs have space above the c
   inDirectory(async (directory) => {
     const space = { freeBytes: gib - mib };
     let reusable = 0;
+    const fullVoters: string[] = [];
     const monitor = createMonitor({
+      fullVoters: () => fullVoters,
       files: createDisk(space),
       directory,
       reusableBytes: () => Promise.resolve(reusable),
@@ -295,7 +283,8 @@ test('on a low disk, free pages count only while the logs have space above the c
     space.freeBytes = 300 * mib;
     assert.equal(await acceptsWrites(), false);
     assert.equal(monitor.writeRefusal(true), undefined);
-    monitor.setFullVoters(['n2', 'n3']);
+    fullVoters.push('n2', 'n3');
+    monitor.poll();
     assert.match(monitor.writeRefusal(true)?.message ?? '', /n2, n3 are full/);
     monitor.stop();
   }));

@@ -159,18 +159,6 @@ export const replicationMutations: readonly Mutation[] = [
     replace: '',
   },
   {
-    name: 'a leadership transfer to a stalled voter is accepted',
-    file: 'raft/transfer.ts',
-    find: "  if (role.progress.get(to)?.isStalled === true) return { kind: 'target-stalled' };\n",
-    replace: '',
-  },
-  {
-    name: 'a stall during a transfer is ignored',
-    file: 'raft/transfer.ts',
-    find: ' && !progress.isStalled;',
-    replace: ';',
-  },
-  {
     name: 'a leader removed during a transfer sends TimeoutNow to a second voter',
     file: 'raft/transfer.ts',
     find: '  if (transfer?.timeoutNowSent === true) return;\n',

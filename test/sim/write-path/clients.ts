@@ -13,10 +13,9 @@ import {
 } from '#protocol/write-request.ts';
 import type { Entry } from '#raft/types.ts';
 import { leadersOf } from '#test/sim/disk-faults.ts';
-import { noFaults } from '#test/sim/fault-profile.ts';
+import { noFaults, timeScale } from '#test/sim/fault-profile.ts';
 import type { Workload } from '#test/sim/sim-clients.ts';
 import { type Incarnation, runOnNode, type SimNode } from '#test/sim/sim-node.ts';
-import { timeScale } from '#test/sim/slow-faults.ts';
 import type { World } from '#test/sim/world.ts';
 import { MixedEngines } from './mixed-engines.ts';
 import {
@@ -26,7 +25,7 @@ import {
   executedIn,
   type Statement,
 } from './model-database.ts';
-import { watchProgress } from './model-progress.ts';
+import { watchRank } from './model-ranking.ts';
 import { ModelWriter } from './model-writer.ts';
 
 const attacker = 'mallory';
@@ -113,9 +112,11 @@ export class WritePathClients implements Workload {
       if (!isFinished) this.#next(user);
       isFinished = true;
     };
-    world.queue.schedule(1 + world.random.below(user === attacker ? 200 : 25), () => {
+    const pauseMsMax = (user === attacker ? 200 : 25) * (world.slow.isQuiet ? 10 : 1);
+    world.queue.schedule(1 + world.random.below(pauseMsMax), () => {
       world.queue.schedule(clientTimeoutMs, done);
       runOnNode(world, this.#target(), (incarnation) => {
+        if (!world.slow.acceptsWrites(incarnation.node.id)) return;
         const { commitIndex } = world.checks;
         const writer = this.#writerOf(incarnation);
         const operation = { command: this.#command(user), writer, commitIndex, done };
@@ -274,7 +275,7 @@ export class WritePathClients implements Workload {
     const node = this.#world.nodeOf(incarnation.node.id) ?? this.#world.fail('unknown node');
     const writer = new ModelWriter(this.#world, node, incarnation, this.#engines.install(node));
     this.#engines.watch(node, incarnation, writer);
-    if (this.#world.hasSlowFaults) watchProgress(this.#world, incarnation, writer);
+    if (this.#world.hasSlowFaults) watchRank(this.#world, incarnation, writer);
     this.#writers.set(incarnation, writer);
     return writer;
   }

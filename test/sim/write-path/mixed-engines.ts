@@ -66,10 +66,6 @@ export class MixedEngines {
       raft,
       alarms: ignoredAlarms,
       monotonicMs: () => world.queue.now * timeScale,
-      appliedIndexOf,
-      transferLeadership: (candidates) => {
-        if (candidates.length > 0) raft.transferLeadership(world.random.pick(candidates));
-      },
       requestSnapshot: (leader) => {
         const index = appliedIndexOf(leader);
         writer.later(5 + world.random.below(60), () => {
@@ -86,6 +82,10 @@ export class MixedEngines {
       writer.later(tickMs, tick);
       blockedApply.tick(writer.blocked);
       if (raft.softState.role !== 'leader') return;
+      // As the ranking does, which has runs of its own.
+      const index = writer.blocked?.index ?? Number.POSITIVE_INFINITY;
+      const successors = raft.membership.voters.filter((name) => appliedIndexOf(name) >= index);
+      if (successors.length > 0) raft.transferLeadership(world.random.pick(successors));
       this.#checkContent(id, raft.membership.voters);
       this.#maybeRestoreEngine(id, raft.membership.voters);
     };

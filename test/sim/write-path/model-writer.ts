@@ -6,7 +6,6 @@ import type { Outcome } from '#protocol/outcome.ts';
 import type { WriteRequest } from '#protocol/write-request.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import { ClusterClock } from '#replication/cluster-clock.ts';
-import type { WriterSample } from '#replication/progress/writer-progress.ts';
 import {
   type SequencedBatch,
   type SequencedResult,
@@ -14,6 +13,7 @@ import {
   Sequencer,
   type StepDone,
 } from '#replication/sequencer.ts';
+import type { WriterSample } from '#replication/writer-activity.ts';
 import { type Incarnation, runOnNode, type SimNode } from '#test/sim/sim-node.ts';
 import type { World } from '#test/sim/world.ts';
 import type { WriterUsage } from '#workers/writer/watchdog.ts';
@@ -71,8 +71,7 @@ export class ModelWriter implements SequencedWriter {
   readonly hung = new Set<string>();
   /** The next entry, if another engine executed it with another result. */
   blocked: (BlockedEntry & { readonly engine: Engine }) | undefined;
-  /** Called for each command that is applied. */
-  onWrite: (() => void) | undefined;
+  onApplied: ((entry: Entry) => void) | undefined;
   readonly #installation: Installation;
   readonly #world: World;
   readonly #node: SimNode;
@@ -382,8 +381,8 @@ export class ModelWriter implements SequencedWriter {
           this.#fail(`sees cluster time jump by ${elapsedMs} ms at entry ${index}`);
         }
         this.#lastTimes = leader;
-        this.onWrite?.();
       }
+      this.onApplied?.(entry);
       this.appliedIndex = index;
       this.#installation.appliedIndex = index;
     }

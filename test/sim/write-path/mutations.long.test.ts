@@ -1,14 +1,14 @@
-// Shows that the simulation of the write path can fail.
+// Shows that the simulation of the write path and the ranking can fail.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { testProgramOptions } from '#test/programs.ts';
-import { sequencerMutations } from './mutations.ts';
+import { rankingMutations, sequencerMutations } from './mutations.ts';
 
 const program = fileURLToPath(new URL('./mutant-main.ts', import.meta.url));
 
-for (const name of Object.keys(sequencerMutations)) {
+for (const name of Object.keys({ ...sequencerMutations, ...rankingMutations })) {
   test(`the simulator catches ${name}`, (t) => {
     const failure = execFileSync(process.execPath, [...testProgramOptions, program, name], {
       encoding: 'utf8',

@@ -1,4 +1,4 @@
-// Deliberate bugs in the sequencer. The simulator must catch each of them.
+// Deliberate bugs in the sequencer and the ranking. The simulator must catch each of them.
 
 /** By name: a text that occurs once in src/replication/sequencer.ts, and its replacement. */
 export const sequencerMutations: Readonly<Record<string, readonly [string, string]>> = {
@@ -36,4 +36,22 @@ export const sequencerMutations: Readonly<Record<string, readonly [string, strin
     'false',
   ],
   'blaming the wrong request': ['ticket - state.firstTicket', '0'],
+};
+
+/** The same for src/cluster/leadership/ranking.ts. */
+export const rankingMutations: Readonly<Record<string, readonly [string, string]>> = {
+  'a leader with a full disk that gives way to any voter': [
+    'if (ownRank === ranks.fit) return undefined;',
+    `if (ownRank === ranks.fit) return undefined;
+    if (faults().diskFull) return this.successors[0];`,
+  ],
+  'a leader with a wrong clock that gives way to another': [
+    'if (ownRank === ranks.fit) return undefined;',
+    `if (ownRank === ranks.fit) return undefined;
+    if (this.#options.clocks.isFarOff) return raft.followers[0];`,
+  ],
+  'a leader that gives way to an equal': ['>= ownRank', '> ownRank'],
+  'a node that forgets why it gave up': [', this.#rememberedRank)', ', ranks.fit)'],
+  'a leader that does not wait for the reports of the others': ['>= confirmTicks;', '>= 0;'],
+  'a leader that never steps down': ['raft.stepDown();', 'raft.transferLeadership(node);'],
 };

@@ -92,14 +92,14 @@ spec:
           labels: { severity: page, alarm: writes_stalled }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Check the disk or the links that the message names. See docs/guides/operations.md#a-leader-that-makes-no-progress"
+            action: "Check the disk or the links that the message names. See docs/guides/operations.md#who-leads"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="link_stalled", {{ $cluster }}} == 1
           for: 1m
           labels: { severity: page, alarm: link_stalled }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Check the network between the nodes, its firewalls and its MTU. See docs/guides/operations.md#a-leader-that-makes-no-progress"
+            action: "Check the network between the nodes, its firewalls and its MTU. See docs/guides/operations.md#who-leads"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="disk_full", {{ $cluster }}} == 1
           labels: { severity: page, alarm: disk_full }
@@ -125,7 +125,7 @@ spec:
           labels: { severity: page, alarm: api_failed }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Find the cause of the exits in the log of the node. See docs/guides/operations.md#a-leader-that-cannot-serve"
+            action: "Find the cause of the exits in the log of the node. See docs/guides/operations.md#who-leads"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="outcomes_differ", {{ $cluster }}} == 1
           labels: { severity: page, alarm: outcomes_differ }
@@ -196,7 +196,7 @@ spec:
           labels: { severity: ticket, alarm: disk_slow }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Check the health, the load and the I/O limits of the disk. See docs/guides/operations.md#a-leader-that-makes-no-progress"
+            action: "Check the health, the load and the I/O limits of the disk. See docs/guides/operations.md#who-leads"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="memory_low", {{ $cluster }}} == 1
           labels: { severity: ticket, alarm: memory_low }

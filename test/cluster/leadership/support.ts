@@ -1,6 +1,8 @@
 // A leader whose transfers are recorded, and never complete.
-import { Leadership, type LeadershipOptions } from '#cluster/membership/leadership.ts';
+import { Leadership, type LeadershipOptions } from '#cluster/leadership/leadership.ts';
+import type { Ranking } from '#cluster/leadership/ranking.ts';
 import { nodeNameFrom } from '#identity/names.ts';
+import type { Raft } from '#raft/raft.ts';
 import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
 
 export const idleSequencer = () => ({
@@ -9,9 +11,20 @@ export const idleSequencer = () => ({
   mayTransfer: true,
 });
 
-/** The leader n1. The logs of the voters n2 to n4 are successively longer. */
+/** A ranking in which the last follower is the best. All can write, except for `unfit`. */
+export const rankingOf = (
+  raft: Pick<Raft, 'followers'>,
+  unfit: readonly string[] = [],
+): Pick<Ranking, 'successors' | 'canWrite'> => ({
+  get successors() {
+    return raft.followers.toReversed();
+  },
+  canWrite: (name) => !unfit.includes(name),
+});
+
+/** The leader n1. Of the voters n2 to n4, each is better than the one before. */
 export const createLeadership = (
-  { stalled = '', down = '', behind = '', catchUpMs = 0 } = {},
+  { down = '', unfit = [] as readonly string[], catchUpMs = 0 } = {},
   calls = createCallNetwork()('n1'),
 ) => {
   /** The targets of the transfers. */
@@ -19,21 +32,17 @@ export const createLeadership = (
   const raft = {
     softState: { role: 'leader' },
     membership: { voters: ['n1', 'n2', 'n3', 'n4'], learners: [] },
-    followers: ['n2', 'n3', 'n4'].map((node, at) => ({
-      node,
-      match: at + 1,
-      isStalled: node === stalled,
-      needsSnapshot: node === behind,
-    })),
+    followers: ['n2', 'n3', 'n4'].map((node) => ({ node })),
     commitIndex: 7,
-    reportStalled: () => undefined,
     transferLeadership: (to: string) => void events.push(to),
   } as unknown as LeadershipOptions['raft'];
   const sequencer = idleSequencer();
+  const ranking = rankingOf(raft, unfit);
   let nowMs = 0;
   const leadership = new Leadership({
     self: nodeNameFrom('n1'),
     raft,
+    ranking,
     driver: { drain: () => undefined },
     transport: { isUp: (name) => name !== down },
     calls,
@@ -45,5 +54,5 @@ export const createLeadership = (
     clock: { monotonicMs: () => (nowMs += 500) },
     log: { info: () => undefined },
   });
-  return { leadership, raft, sequencer, events };
+  return { leadership, ranking, sequencer, events };
 };

@@ -1,10 +1,10 @@
-// Leadership transfers: at an operator's request, before a shutdown, or because this node cannot
-// lead well. These are only requests: the Raft election decides the result.
+// Planned transfers of the leadership: at an operator's request, or before a shutdown. They take
+// the best voter of the ranking, even if it is no better than this node. These are only requests:
+// the Raft election decides the result.
 //
-// A planned transfer goes on serving until a successor has nearly applied the log, and then lets
+// A planned transfer goes on serving until its successor has nearly applied the log, and then lets
 // the open transaction finish. Followers begin a statement only when the leader has finished it, so
-// just after a migration a new leader could serve nothing for as long again. `resign`, for faults,
-// waits for neither.
+// just after a migration a new leader could serve nothing for as long again.
 
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { CodedError, messageOf } from '#errors.ts';
@@ -18,13 +18,14 @@ import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { Sequencer } from '#replication/sequencer.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { Transport } from '#transport/transport.ts';
+import type { Ranking } from './ranking.ts';
 
 /** How long the leader may take to acknowledge a transfer request. */
 const transferRequestMs = 1000;
 /** How long the transfer may take, once the open transaction has ended. */
 const transferMs = 5000;
-/** How long a node that resigns waits for the transfer. */
-const resignMs = 2000;
+/** How long a node that stops waits for the election of its successor. */
+const electionWaitMs = 2000;
 /** Raft aborts a transfer after one election timeout (dissertation 3.10). */
 const electionsMax = 2;
 /** A successor has nearly applied the log if it needs no longer than this for the rest. */
@@ -37,13 +38,9 @@ export interface LeadershipOptions {
   readonly self: NodeName;
   readonly raft: Pick<
     Raft,
-    | 'softState'
-    | 'membership'
-    | 'followers'
-    | 'commitIndex'
-    | 'transferLeadership'
-    | 'reportStalled'
+    'softState' | 'membership' | 'followers' | 'commitIndex' | 'transferLeadership'
   >;
+  readonly ranking: Pick<Ranking, 'successors' | 'canWrite'>;
   readonly driver: Pick<RaftDriver, 'drain'>;
   readonly sequencer: Pick<Sequencer, 'pause' | 'resume' | 'mayTransfer'>;
   readonly transport: Pick<Transport, 'isUp'>;
@@ -60,7 +57,6 @@ export interface LeadershipOptions {
 
 export class Leadership {
   readonly #options: LeadershipOptions;
-  readonly #notServing = new Set<NodeId>();
   #plannedTransfer: Promise<NodeId> | undefined;
   /** Once the node has begun to stop: the monotonic time after which it waits for no successor. */
   #stopDeadlineMs: number | undefined;
@@ -75,35 +71,6 @@ export class Leadership {
 
   get isLeader(): boolean {
     return this.#options.raft.softState.role === 'leader';
-  }
-
-  /** Notes whether a voter could serve writes as the leader. One that is stopping could not. */
-  reportServing(name: NodeId, canServe: boolean): void {
-    if (canServe) this.#notServing.delete(name);
-    else this.#notServing.add(name);
-  }
-
-  /**
-   * The reachable voter with the longest log whose database is not stalled, if any. One that cannot
-   * serve is the last resort: a leader that stops, or whose data is wrong, has to go in any case.
-   */
-  successor(isEligible: (name: NodeId) => boolean = () => true): NodeId | undefined {
-    const { raft, transport } = this.#options;
-    const candidates = raft.followers
-      .filter(({ node, isStalled }) => raft.membership.voters.includes(node) && !isStalled)
-      .filter(({ node }) => transport.isUp(node) && isEligible(node))
-      .sort((left, right) => right.match - left.match);
-    const serving = candidates.find(({ node }) => !this.#notServing.has(node));
-    return (serving ?? candidates[0])?.node;
-  }
-
-  /** Passes leadership to the `successor`, if there is one, and waits briefly. Never rejects. */
-  async resign(isEligible?: (name: NodeId) => boolean): Promise<void> {
-    const { raft, driver, clock } = this.#options;
-    const successor = this.successor(isEligible);
-    if (successor === undefined || raft.transferLeadership(successor) !== undefined) return;
-    driver.drain();
-    await pollUntil(() => !this.isLeader, resignMs, clock);
   }
 
   /**
@@ -127,7 +94,7 @@ export class Leadership {
       const successor = await (this.#plannedTransfer ?? this.#plan(''));
       // Until the election ends, other nodes may still forward requests here.
       const isDone = () => raft.softState.leader !== undefined || !transport.isUp(successor);
-      await pollUntil(isDone, resignMs, clock);
+      await pollUntil(isDone, electionWaitMs, clock);
     } catch (error) {
       log.info({ reason: messageOf(error) }, 'the leadership was not transferred');
     }
@@ -201,6 +168,12 @@ export class Leadership {
     }
   }
 
+  /** The best reachable voter. It may be unable to write: a leader that stops has to go anyway. */
+  get #successor(): NodeId | undefined {
+    const { ranking, transport } = this.#options;
+    return ranking.successors.find(({ node }) => transport.isUp(node))?.node;
+  }
+
   /** The other voters. Empty unless this node is the leader. */
   get #reachableVoters(): readonly NodeId[] {
     const { raft, transport } = this.#options;
@@ -210,8 +183,8 @@ export class Leadership {
   }
 
   #plan(to: string): Promise<NodeId> {
-    // Refuses at once what no wait can change. A voter that is only behind may yet be chosen.
-    if (to !== '' || this.#reachableVoters.length === 0) this.#choose(to);
+    // Refuses at once what no wait can change.
+    this.#choose(to);
     if (this.#plannedTransfer !== undefined) throw inProgressError();
     this.#plannedTransfer = this.#transferWhenReady(to).finally(() => {
       this.#plannedTransfer = undefined;
@@ -222,51 +195,40 @@ export class Leadership {
 
   /** Resolves to the successor when this node's leadership has ended. */
   async #transferWhenReady(to: string): Promise<NodeId> {
-    const { raft, sequencer, catchUpMs, clock } = this.#options;
+    const { sequencer, catchUpMs, clock } = this.#options;
     const deadlineMs = this.#stopDeadlineMs ?? clock.monotonicMs() + catchUpMs;
     const isIdle = (): boolean => sequencer.mayTransfer || this.#reachableVoters.length === 0;
     for (;;) {
       const isWorthWaiting = (await this.#awaitApplied(to, deadlineMs)) !== undefined;
       sequencer.pause();
       await pollUntil(isIdle, Infinity, clock);
-      if (!isWorthWaiting) return this.#transferTo(this.#choose(to));
+      if (!isWorthWaiting) return this.#transferTo(await this.#chooseAtDeadline(to));
       // Writes have gone on meanwhile, and one of them may have been long too.
       const successor = await this.#awaitApplied(to, clock.monotonicMs() + nearlyAppliedMs);
-      if (successor !== undefined) {
-        // Its last health report may be from the middle of that statement.
-        raft.reportStalled(successor, false);
-        return this.#transferTo(successor);
-      }
+      if (successor !== undefined) return this.#transferTo(successor);
       sequencer.resume();
     }
   }
 
   /**
-   * Resolves to the first voter that has applied what is committed now. That is `to`, or if that
-   * is empty, any that can serve. Undefined at the deadline, or once no such voter is left.
+   * Resolves to the successor once it has applied what is committed now. That is `to`, or if that
+   * is empty, the best voter at that time. Undefined at the deadline, or if no wait would help.
    */
   async #awaitApplied(to: string, deadlineMs: number): Promise<NodeId | undefined> {
-    const { raft, calls, clock } = this.#options;
+    const { raft, ranking, calls, clock } = this.#options;
     // This node may be behind too: all nodes run a VACUUM or a load only after its commit.
     const { commitIndex } = raft;
-    const first = Promise.withResolvers<NodeId>();
-    let isDecided = false;
-    const isCandidate = (name: NodeId): boolean =>
-      this.#reachableVoters.includes(name) &&
-      (to === '' ? !this.#notServing.has(name) : name === to);
-    const isDoneWith = async (name: NodeId): Promise<boolean> => {
-      if (isDecided || !isCandidate(name) || clock.monotonicMs() > deadlineMs) return true;
+    let applied: NodeId | undefined;
+    const isDecided = async (): Promise<boolean> => {
+      const name = to === '' ? this.#successor : this.#reachableVoters.find((each) => each === to);
+      if (name === undefined || (to === '' && !ranking.canWrite(name))) return true;
       const reply = await calls.tryCall(name, peerCalls.describe, null, transferRequestMs);
-      if (reply === undefined || reply.appliedIndex < commitIndex) return false;
-      isDecided = true;
-      first.resolve(name);
-      return true;
+      if (reply !== undefined && reply.appliedIndex >= commitIndex) applied = name;
+      return applied !== undefined;
     };
-    // Each voter is polled on its own, so that one which hangs does not delay the others.
-    const polls = this.#reachableVoters.map((name) =>
-      pollUntil(() => isDoneWith(name), Infinity, clock),
-    );
-    return Promise.race([first.promise, Promise.all(polls).then(() => undefined)]);
+    const leftMs = deadlineMs - clock.monotonicMs();
+    if (leftMs > 0) await pollUntil(isDecided, leftMs, clock);
+    return applied;
   }
 
   async #transferTo(successor: NodeId): Promise<NodeId> {
@@ -288,11 +250,20 @@ export class Leadership {
 
   #choose(to: string): NodeId {
     if (!this.isLeader) throw new CodedError('not_leader', 'this node is not the leader');
-    const successor = to === '' ? this.successor() : this.#requireTarget(to);
-    if (successor !== undefined) return successor;
-    if (this.#reachableVoters.length === 0) throw new CodedError('unreachable', 'cannot find peer');
-    throw new CodedError('not_ready', 'the other voters are still applying earlier writes', {
-      hint: 'Try again when "stockade nodes" shows that one has caught up.',
+    const successor = to === '' ? this.#successor : this.#requireTarget(to);
+    if (successor === undefined) throw new CodedError('unreachable', 'cannot find peer');
+    return successor;
+  }
+
+  /** A voter that is still applying would win, and then serve nothing. Only a stop accepts that. */
+  async #chooseAtDeadline(to: string): Promise<NodeId> {
+    const { calls } = this.#options;
+    const successor = this.#choose(to);
+    if (this.#stopDeadlineMs !== undefined) return successor;
+    const reply = await calls.tryCall(successor, peerCalls.describe, null, transferRequestMs);
+    if ((reply?.applyingMs ?? 0) < nearlyAppliedMs) return successor;
+    throw new CodedError('not_ready', `${successor} is still applying earlier writes`, {
+      hint: 'Try again when "stockade nodes" shows that it has caught up.',
     });
   }
 

@@ -1,22 +1,30 @@
-// The choice of the next leader, and transfers that another voter requests.
+// Planned transfers, also at the request of another voter.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
 import { createLeadership } from './support.ts';
 
-test('the successor has the longest log, and is reachable, not stalled and eligible', () => {
-  assert.equal(createLeadership().leadership.successor(), 'n4');
-  assert.equal(createLeadership({ down: 'n4' }).leadership.successor(), 'n3');
-  assert.equal(createLeadership({ stalled: 'n4' }).leadership.successor(), 'n3');
-  assert.equal(
-    createLeadership().leadership.successor((name) => name === 'n2'),
-    'n2',
-  );
-  assert.equal(
-    createLeadership().leadership.successor(() => false),
-    undefined,
-  );
+test('a planned transfer takes the best voter that is reachable, even if none can write', async () => {
+  const successorWith = async (conditions: Parameters<typeof createLeadership>[0]) => {
+    const { leadership, events } = createLeadership({ catchUpMs: 3_600_000, ...conditions });
+    await leadership.handOver();
+    return events;
+  };
+  assert.deepEqual(await successorWith({ catchUpMs: 0 }), ['n4']);
+  assert.deepEqual(await successorWith({ catchUpMs: 0, down: 'n4' }), ['n3']);
+  assert.deepEqual(await successorWith({ unfit: ['n2', 'n3', 'n4'] }), ['n4']);
+});
+
+test('a voter that is still applying at the deadline gets the leadership only at a stop', async () => {
+  const callsOf = createCallNetwork();
+  const { leadership, events } = createLeadership({}, callsOf('n1'));
+  const applying = { version: '', apiUrl: '', appliedIndex: 6, applyingMs: 1000 };
+  callsOf('n4').serve(peerCalls.describe, () => applying);
+  await assert.rejects(leadership.stepDown('n4', 1000), { code: 'not_ready' });
+  await leadership.prepareToStop();
+  await leadership.handOver();
+  assert.deepEqual(events, ['n4']);
 });
 
 test("a peer's request for leadership is checked like an operator's", async () => {
@@ -32,16 +40,15 @@ test("a peer's request for leadership is checked like an operator's", async () =
   assert.deepEqual(events, ['n2', 'n4']);
 });
 
-test('a planned transfer waits for the open transaction, and one for a fault does not', async () => {
+test('a planned transfer waits for the open transaction', async () => {
   const { leadership, sequencer, events } = createLeadership();
   sequencer.mayTransfer = false;
   await leadership.stepDown('n2', 0);
   await assert.rejects(leadership.stepDown('n3', 0), { code: 'not_ready' });
-  await leadership.resign();
-  assert.deepEqual(events, ['n4']);
+  assert.deepEqual(events, []);
   sequencer.mayTransfer = true;
   await leadership.handOver();
-  assert.deepEqual(events, ['n4', 'n2']);
+  assert.deepEqual(events, ['n2']);
 });
 
 test('stepping down fails if the successor does not take over', async () => {
@@ -51,7 +58,7 @@ test('stepping down fails if the successor does not take over', async () => {
   });
 });
 
-test('a planned transfer serves until a voter has applied the log, and chooses that one', async (t) => {
+test('a planned transfer serves until its successor has applied the log', async (t) => {
   const callsOf = createCallNetwork();
   const { leadership, sequencer, events } = createLeadership(
     { catchUpMs: 3_600_000 },
@@ -59,12 +66,12 @@ test('a planned transfer serves until a voter has applied the log, and chooses t
   );
   const pause = t.mock.method(sequencer, 'pause');
   const pausesWhenAsked: number[] = [];
-  callsOf('n2').serve(peerCalls.describe, () => {
+  callsOf('n4').serve(peerCalls.describe, () => {
     pausesWhenAsked.push(pause.mock.callCount());
     return { version: '', apiUrl: '', appliedIndex: pausesWhenAsked.length < 3 ? 6 : 7 };
   });
   await leadership.handOver();
-  assert.deepEqual([events, pausesWhenAsked], [['n2'], [0, 0, 0, 1]]);
+  assert.deepEqual([events, pausesWhenAsked], [['n4'], [0, 0, 0, 1]]);
 });
 
 test('a stop waits no longer than raft.catchUpMs', async () => {

@@ -1,0 +1,37 @@
+// Ranks across releases. A node with 1.4 has no report in its heartbeat replies, and as the leader
+// it reads none. It uses the call `health` instead, which this module answers and makes.
+import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
+import type { NodeId } from '#raft/types.ts';
+import { rankingTickMs } from './limits.ts';
+import type { RankWatch } from './rank-watch.ts';
+import { type Rank, ranks } from './ranks.ts';
+
+/** With a longer `stalledMs` or `diskMs`, 1.4 prefers another successor. */
+const [stalledMsMax, diskMsMax] = [1000, 500];
+
+export const serveHealth = (calls: PeerCalls, watch: RankWatch, applyingMs: () => number): void =>
+  calls.serve(peerCalls.health, () => {
+    const { rank, wallMs, isFull } = watch.report;
+    const [stalledMs, diskMs] = [Math.round(applyingMs()), Math.round(watch.disk.syncMs)];
+    return { wallMs, stalledMs, isFull, canServe: rank < ranks.cannotWrite, diskMs };
+  });
+
+/**
+ * Call it for each voter, every `rankingTickMs`. A link that stalls the log stalls this call too,
+ * and the voter then counts as one without a report. Never rejects.
+ */
+export const pollIfOlder = async (
+  name: NodeId,
+  calls: PeerCalls,
+  { followers }: RankWatch,
+  electionMs: number,
+): Promise<void> => {
+  if (!followers.isOlder(name)) return;
+  const health = await calls.tryCall(name, peerCalls.health, null, rankingTickMs);
+  if (health === undefined) return followers.record(name, undefined);
+  const { wallMs, stalledMs, isFull, canServe = true, diskMs = 0 } = health;
+  let rank: Rank = stalledMs >= stalledMsMax || diskMs >= diskMsMax ? ranks.impaired : ranks.fit;
+  if (!canServe) rank = ranks.cannotWrite;
+  if (isFull || diskMs >= electionMs) rank = ranks.cannotVote;
+  followers.record(name, { rank, wallMs, isFull });
+};

@@ -1,0 +1,108 @@
+// Builds the ranking of one node from its parts, and connects them to the heartbeats.
+//
+// This module has no I/O and no clock of its own, so the simulator runs it.
+import type { Message, NodeReport } from '#raft/message.ts';
+import { quorumVote } from '#raft/quorum.ts';
+import type { Raft } from '#raft/raft.ts';
+import type { Entry, NodeId } from '#raft/types.ts';
+import type { Alarms } from '#telemetry/alarms.ts';
+import type { Transport } from '#transport/transport.ts';
+import { Clocks } from './clocks.ts';
+import { DiskLatency } from './disk-latency.ts';
+import { Followers } from './followers.ts';
+import { Ranking } from './ranking.ts';
+import type { Faults } from './ranks.ts';
+import { StallAlarms } from './stall-alarms.ts';
+
+/** The faults that other components report. `RankWatch` finds the rest. */
+export type ReportedFaults = Omit<
+  Faults,
+  'syncOutlastsElection' | 'diskSlow' | 'recentSyncSlow' | 'isolated'
+>;
+
+export interface RankWatchOptions {
+  readonly self: NodeId;
+  readonly raft: Raft;
+  readonly faults: () => ReportedFaults;
+  /** The rules of safety: whether this node, as the leader, may pass the leadership to a voter. */
+  readonly mayLead: (name: NodeId) => boolean;
+  readonly canAppend: () => boolean;
+  readonly transport: Pick<Transport, 'isUp' | 'isFlowing' | 'partialBytes'>;
+  /** `raft.electionMs`. */
+  readonly electionMs: number;
+  readonly wallMs: () => number;
+  readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
+}
+
+const isCommand = ({ kind }: Entry): boolean => kind === 'command';
+
+export class RankWatch {
+  readonly ranking: Ranking;
+  readonly followers: Followers;
+  readonly disk: DiskLatency;
+  readonly stalls: StallAlarms;
+  readonly #options: RankWatchOptions;
+  readonly #clocks: Clocks;
+
+  constructor(options: RankWatchOptions) {
+    const { self, raft, mayLead, transport, electionMs, wallMs, alarms } = options;
+    const followers = new Followers({ raft, transport, electionMs, wallMs });
+    const clocks = new Clocks({ self, raft, followers, alarms });
+    const faults = (): Faults => this.#faults();
+    const ranking = new Ranking({ self, raft, followers, clocks, faults, mayLead });
+    this.#options = options;
+    this.#clocks = clocks;
+    this.ranking = ranking;
+    this.followers = followers;
+    this.disk = new DiskLatency(alarms);
+    this.stalls = new StallAlarms({ self, raft, transport, followers, ranking, faults, alarms });
+  }
+
+  /** What this node tells its leader. */
+  get report(): NodeReport {
+    const { canAppend, wallMs } = this.#options;
+    return { rank: this.ranking.rank, wallMs: wallMs(), isFull: !canAppend() };
+  }
+
+  /** Pass each outgoing message through it. */
+  annotate(message: Message): Message {
+    if (message.kind === 'heartbeat') return this.#clocks.annotate(message);
+    if (message.kind !== 'heartbeat-reply') return message;
+    const partialBytes = this.#options.transport.partialBytes(message.to);
+    return { ...message, report: this.report, partialBytes };
+  }
+
+  /** Call it with the messages that Raft has processed. */
+  receive(messages: readonly Message[]): void {
+    for (const message of messages) {
+      if (message.kind === 'heartbeat') this.#clocks.receive(message);
+      if (message.kind === 'heartbeat-reply') this.followers.receive(message);
+    }
+  }
+
+  /** Call it with the entries that this node has applied. Only a write shows that a leader works. */
+  recordApplied(entries: readonly Entry[]): void {
+    if (entries.some(isCommand)) this.ranking.recordWrite();
+  }
+
+  /** Call it every `rankingTickMs`. Then process Raft's output. */
+  tick(): void {
+    this.disk.tick();
+    this.followers.tick();
+    this.#clocks.tick();
+    this.stalls.tick();
+    this.ranking.tick();
+  }
+
+  #faults(): Faults {
+    const { self, raft, faults, transport, electionMs } = this.#options;
+    const isReached = (name: NodeId): boolean => name === self || transport.isFlowing(name);
+    return {
+      ...faults(),
+      syncOutlastsElection: this.disk.syncMs >= electionMs,
+      diskSlow: this.disk.isSlow,
+      recentSyncSlow: this.disk.isSuspect,
+      isolated: quorumVote(raft.membership, isReached) !== 'won',
+    };
+  }
+}

@@ -1,0 +1,179 @@
+// Decides who leads. Raft replaces only a leader that stops sending heartbeats, and those need
+// neither a disk, a writer, an API server, nor a link that carries large packets.
+//
+// The model. Components report *faults*, and the worst fault of a node gives its *rank*: fit,
+// impaired, cannot write, or cannot vote. Each heartbeat reply carries that rank to the leader,
+// which adds what only a leader can see, such as a wrong clock. Once a second it asks:
+//
+//   1. Is there a voter that can write, and whose rank is strictly better than mine?
+//   2. Are the voters that can vote a quorum? Otherwise the election would fail, and reads too.
+//
+// If both hold for `confirmTicks`, the leader transfers to the best voter. If its log no longer
+// reaches that voter, it steps down instead, and the others elect one of themselves.
+//
+// Every move goes to a better rank, so faults that stay with their machines cannot make the
+// leadership circle. But some faults show only while a node leads. A node that gave up therefore
+// keeps its rank until one leader has lasted a minute. That is the only back-off.
+//
+// An example with three voters, in which n1 leads:
+//
+//                                   n1             n2             n3
+//   The clock of n1 is 15 s off     impaired       fit            fit            n2 takes over
+//   So is that of n2, the other way impaired       impaired       fit            n3 takes over
+//   The writer of n3 hangs          impaired       impaired       cannot write   n1 takes over
+//   All three disks fill up         cannot vote    cannot vote    cannot vote    n1 stays
+//
+// Safety does not depend on any of this. Raft decides each election, and a replica whose data is
+// wrong stops serving even if no voter is better.
+//
+// This module has no I/O and no clock of its own, so the simulator runs it.
+import { StallCounter } from '#io/stall-counter.ts';
+import { type Backoff, backoffMs } from '#io/timers.ts';
+import { quorumVote } from '#raft/quorum.ts';
+import type { Follower, Raft } from '#raft/raft.ts';
+import type { NodeId } from '#raft/types.ts';
+import type { Clocks } from './clocks.ts';
+import type { Followers } from './followers.ts';
+import { confirmTicks, rankingTickMs, stallTicks } from './limits.ts';
+import { type Faults, leaderRankOf, type Rank, rankOf, ranks, worstOf } from './ranks.ts';
+
+export interface RankingOptions {
+  readonly self: NodeId;
+  readonly raft: Pick<
+    Raft,
+    'softState' | 'membership' | 'followers' | 'lastIndex' | 'transferLeadership' | 'stepDown'
+  >;
+  readonly followers: Pick<Followers, 'rankOf' | 'isQuorumStalled'>;
+  readonly clocks: Pick<Clocks, 'isWrong' | 'isFarOff'>;
+  /** The present faults of this node. */
+  readonly faults: () => Faults;
+  /** The rules of safety: whether this leader may pass the leadership to a voter at all. */
+  readonly mayLead: (name: NodeId) => boolean;
+}
+
+/**
+ * A node that gave up keeps its rank for `firstMs`. If it has given up repeatedly, it then stays
+ * impaired for the rest of this time: the leader's own work, such as a backup, may be what slows
+ * each disk in turn, and that work has to finish somewhere.
+ */
+const memory: Backoff = { firstMs: 60_000, maxMs: 64 * 60_000 };
+
+/** Why this node last gave up the leadership. */
+interface Resignation {
+  readonly rank: Rank;
+  /** How often it has done so, without a quiet period between. */
+  readonly count: number;
+}
+
+export class Ranking {
+  /** This node's rank as a successor, which its heartbeat replies carry. */
+  rank: Rank = ranks.impaired;
+  readonly #options: RankingOptions;
+  readonly #term = new StallCounter();
+  readonly #betterVoter = new StallCounter();
+  /** Set while this node still leads, but tries to give up for a fault of this rank. */
+  #givingUpAs: Rank | undefined;
+  #resignation: Resignation | undefined;
+
+  constructor(options: RankingOptions) {
+    this.#options = options;
+  }
+
+  /** Whether this node gave up because it could not write, and still keeps that rank. */
+  get hasGivenUpWriting(): boolean {
+    return (this.#givingUpAs ?? this.#rememberedRank) >= ranks.cannotWrite;
+  }
+
+  /** On the leader: the rank of a follower. */
+  rankOf(name: NodeId): Rank {
+    const { followers, clocks } = this.#options;
+    return worstOf(followers.rankOf(name), clocks.isWrong(name) ? ranks.impaired : ranks.fit);
+  }
+
+  canWrite(name: NodeId): boolean {
+    return this.rankOf(name) < ranks.cannotWrite;
+  }
+
+  /** On the leader: the other voters that may lead, by rank and then by the length of their log. */
+  get successors(): readonly Follower[] {
+    const { raft, mayLead } = this.#options;
+    return raft.followers
+      .filter(({ node }) => raft.membership.voters.includes(node) && mayLead(node))
+      .sort((a, b) => this.rankOf(a.node) - this.rankOf(b.node) || b.match - a.match);
+  }
+
+  /**
+   * Call it when this node has applied a write. One that a leader makes after its first seconds
+   * shows that the fault for which this node gave up has not followed the leadership.
+   */
+  recordWrite(): void {
+    const resignation = this.#resignation;
+    if (resignation !== undefined && this.#term.ticks >= stallTicks + confirmTicks)
+      this.#resignation = { ...resignation, rank: ranks.impaired };
+  }
+
+  /** Computes `rank` again. Call it for a change that should not wait for the next tick. */
+  refresh(): void {
+    this.rank = worstOf(rankOf(this.#options.faults()), this.#rememberedRank);
+  }
+
+  /** Call it every `rankingTickMs`, after the ticks of its inputs. Then process Raft's output. */
+  tick(): void {
+    const { role, term } = this.#options.raft.softState;
+    this.#term.tick(`${term} ${role}`);
+    this.#updateResignation();
+    this.refresh();
+    const ownRank = this.#leaderRank;
+    const successor = role === 'leader' ? this.#betterSuccessor(ownRank) : undefined;
+    this.#betterVoter.tick(successor && term);
+    const isConfirmed = successor !== undefined && this.#betterVoter.ticks >= confirmTicks;
+    this.#givingUpAs = isConfirmed ? ownRank : undefined;
+    if (isConfirmed) this.#giveWayTo(successor);
+  }
+
+  /** This node's rank as the leader. */
+  get #leaderRank(): Rank {
+    const { faults, followers, clocks } = this.#options;
+    // Its log is then the longest, so it would refuse its vote to every other candidate.
+    if (followers.isQuorumStalled) return ranks.cannotVote;
+    return worstOf(leaderRankOf(faults()), clocks.isFarOff ? ranks.impaired : ranks.fit);
+  }
+
+  #betterSuccessor(ownRank: Rank): Follower | undefined {
+    const { self, raft, faults, followers } = this.#options;
+    if (ownRank === ranks.fit) return undefined;
+    const [best] = this.successors;
+    if (best === undefined || !this.canWrite(best.node) || this.rankOf(best.node) >= ownRank)
+      return undefined;
+    const canVote = (name: NodeId): boolean =>
+      name === self
+        ? rankOf(faults()) < ranks.cannotVote && !followers.isQuorumStalled
+        : this.rankOf(name) < ranks.cannotVote;
+    return quorumVote(raft.membership, canVote) === 'won' ? best : undefined;
+  }
+
+  #giveWayTo({ node, match }: Follower): void {
+    const { raft, followers } = this.#options;
+    if (followers.isQuorumStalled && match < raft.lastIndex) raft.stepDown();
+    else raft.transferLeadership(node);
+  }
+
+  #updateResignation(): void {
+    const count = this.#resignation?.count ?? 0;
+    if (this.#givingUpAs !== undefined && this.#term.ticks === 0)
+      this.#resignation = { rank: this.#givingUpAs, count: count + 1 };
+    else if (this.#termMs > 2 * backoffMs(memory, count)) this.#resignation = undefined;
+  }
+
+  /** Each change of leader starts this time again, or all who gave up would return at once. */
+  get #rememberedRank(): Rank {
+    if (this.#resignation === undefined) return ranks.fit;
+    const { rank, count } = this.#resignation;
+    if (this.#termMs < memory.firstMs) return rank;
+    return this.#termMs < backoffMs(memory, count) ? ranks.impaired : ranks.fit;
+  }
+
+  get #termMs(): number {
+    return this.#term.ticks * rankingTickMs;
+  }
+}

@@ -1,0 +1,67 @@
+// The faults that a node can have, and the rank that each gives it. ranking.ts has the rule.
+
+/** From the best to the worst. The numbers are part of the peer protocol. */
+export const ranks = { fit: 1, impaired: 2, cannotWrite: 3, cannotVote: 4 } as const;
+
+export type Rank = (typeof ranks)[keyof typeof ranks];
+
+interface FaultRow {
+  readonly rank: Rank;
+  /**
+   * False if the fault only makes a node a worse successor. A change of leader has a cost, so a
+   * leader needs a reason that is more certain, or more lasting.
+   */
+  readonly movesLeader: boolean;
+}
+
+const faultTable = {
+  /** An append, or any write to the data directory, does not return. */
+  logStalled: { rank: ranks.cannotVote, movesLeader: true },
+  diskFull: { rank: ranks.cannotVote, movesLeader: true },
+  /** A vote is synced before it is sent, so every election would time out. */
+  syncOutlastsElection: { rank: ranks.cannotVote, movesLeader: false },
+
+  /** The writer, an API server or a reader that writes wait for has work, and does none. */
+  processStalled: { rank: ranks.cannotWrite, movesLeader: true },
+  /** API servers keep exiting, readers cannot start, or the audit log refuses requests. */
+  apiFailing: { rank: ranks.cannotWrite, movesLeader: true },
+  /** The replica has diverged, is quarantined, or is blocked at an entry. */
+  dataUnusable: { rank: ranks.cannotWrite, movesLeader: true },
+  /** The node has no API server yet, or is stopping. A leader that stops plans its own transfer. */
+  notServing: { rank: ranks.cannotWrite, movesLeader: false },
+  /** Its connections for entries do not reach a quorum. A leader measures its log instead. */
+  isolated: { rank: ranks.cannotWrite, movesLeader: false },
+
+  diskSlow: { rank: ranks.impaired, movesLeader: true },
+  /** The first sign of `diskSlow`. Disks that slow down together must not move the leadership. */
+  recentSyncSlow: { rank: ranks.impaired, movesLeader: false },
+  unverified: { rank: ranks.impaired, movesLeader: true },
+  /** The node is still applying committed entries, as all do during a VACUUM. */
+  behind: { rank: ranks.impaired, movesLeader: false },
+} as const satisfies Record<string, FaultRow>;
+
+export type Fault = keyof typeof faultTable;
+
+/** Whether a node has each fault. */
+export type Faults = Readonly<Record<Fault, boolean>>;
+
+const allFaults = Object.keys(faultTable) as readonly Fault[];
+const leaderFaults = allFaults.filter((fault) => faultTable[fault].movesLeader);
+
+export const worstOf = (left: Rank, right: Rank): Rank => (left > right ? left : right);
+
+const worstAmong = (counted: readonly Fault[], faults: Faults): Rank =>
+  counted.reduce<Rank>(
+    (worst, fault) => (faults[fault] ? worstOf(worst, faultTable[fault].rank) : worst),
+    ranks.fit,
+  );
+
+/** The rank of a node with these faults, as a successor. */
+export const rankOf = (faults: Faults): Rank => worstAmong(allFaults, faults);
+
+/** The rank of a leader with these faults. It is never worse than `rankOf`. */
+export const leaderRankOf = (faults: Faults): Rank => worstAmong(leaderFaults, faults);
+
+/** The rank in a message. One that a later release has added counts as the worst. */
+export const rankFrom = (number: number): Rank =>
+  Object.values(ranks).find((rank) => rank === number) ?? ranks.cannotVote;

@@ -1,0 +1,416 @@
+// When a leader gives way, to which voter, and when it must not. One tick stands for a second.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { pollIfOlder, serveHealth } from '#cluster/leadership/health-poll.ts';
+import { RankWatch, type ReportedFaults } from '#cluster/leadership/rank-watch.ts';
+import { ranks } from '#cluster/leadership/ranks.ts';
+import { peerCalls } from '#cluster/peers/peer-calls.ts';
+import type { Heartbeat, NodeReport } from '#raft/message.ts';
+import type { Raft } from '#raft/raft.ts';
+import { type NodeId, nodeId } from '#raft/types.ts';
+import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
+import {
+  a,
+  acceptedBy,
+  b,
+  c,
+  contentsWith,
+  createLoneNode,
+  entryAt,
+  heartbeatMessage,
+  propose,
+} from '#test/raft/lone-node.ts';
+
+const nowMs = 1_700_000_000_000;
+const fit: NodeReport = { rank: ranks.fit, wallMs: nowMs, isFull: false };
+const full: NodeReport = { ...fit, rank: ranks.cannotVote, isFull: true };
+
+const noFaults: ReportedFaults = {
+  logStalled: false,
+  diskFull: false,
+  processStalled: false,
+  apiFailing: false,
+  dataUnusable: false,
+  notServing: false,
+  unverified: false,
+  behind: false,
+};
+
+/** The leader `a`, whose followers have its log. Its transfers are recorded, and never complete. */
+const createLeader = (voters = ['a', 'b', 'c'], learners: readonly string[] = []) => {
+  const node = createLoneNode(contentsWith(voters, [], learners));
+  const others = [...voters.slice(1), ...learners].map(nodeId);
+  const acknowledge = (names = others): void => {
+    const { softState, lastIndex } = node.raft;
+    for (const name of names) node.receive(acceptedBy(name, softState.term, lastIndex));
+  };
+  node.becomeLeader();
+  acknowledge();
+  let successor: NodeId | undefined;
+  const transferLeadership = (to: NodeId): undefined => {
+    successor = to;
+  };
+  const raft: Raft = Object.assign(Object.create(node.raft), { transferLeadership });
+  const alarms = new Map<string, string>();
+  const faults = { ...noFaults };
+  /** What each follower replies to heartbeats. One that is missing is silent. */
+  const reports = new Map<NodeId, NodeReport | undefined>(others.map((name) => [name, fit]));
+  const connected = new Set<string>(others);
+  const forbidden = new Set<NodeId>();
+  const partial = { sent: 0, arriving: 0 };
+  const isUp = (name: string): boolean => connected.has(name);
+  const watch = new RankWatch({
+    self: a,
+    raft,
+    faults: () => faults,
+    mayLead: (name) => !forbidden.has(name),
+    canAppend: () => true,
+    transport: { isUp, isFlowing: isUp, partialBytes: () => partial.arriving },
+    electionMs: 600,
+    wallMs: () => nowMs,
+    alarms: {
+      raise: (name, message) => void alarms.set(name, message),
+      clear: (name) => void alarms.delete(name),
+    },
+  });
+  const tick = (): void => {
+    const { term } = raft.softState;
+    for (const [from, report] of reports) {
+      const reply = { kind: 'heartbeat-reply', from, to: a, term, readContext: 0 } as const;
+      watch.receive([{ ...reply, partialBytes: partial.sent, ...(report && { report }) }]);
+    }
+    watch.tick();
+  };
+  /** Calls `event` before each tick. Says how the leader first gave way. */
+  const run = (event: (tick: number) => void = () => undefined, ticks = 100): string => {
+    successor = undefined;
+    for (let at = 0; at < ticks; at++) {
+      event(at);
+      tick();
+      if (raft.softState.role !== 'leader') return `steps down at ${at}`;
+      if (successor !== undefined) return `transfers to ${successor} at ${at}`;
+    }
+    return 'stays';
+  };
+  const follow = (leader = b): void =>
+    void node.receive(heartbeatMessage(raft.softState.term + 1, 0, leader));
+  const state = { faults, reports, connected, forbidden, partial, alarms };
+  return { ...state, node, watch, tick, run, acknowledge, follow };
+};
+
+test('each fault that moves a leader does so after two seconds, and the others never', () => {
+  const outcomes = Object.keys(noFaults).map((fault) => {
+    const { faults, run } = createLeader();
+    Object.assign(faults, { [fault]: true });
+    return [fault, run()];
+  });
+  assert.deepEqual(Object.fromEntries(outcomes), {
+    logStalled: 'transfers to b at 2',
+    diskFull: 'transfers to b at 2',
+    processStalled: 'transfers to b at 2',
+    apiFailing: 'transfers to b at 2',
+    dataUnusable: 'transfers to b at 2',
+    unverified: 'transfers to b at 2',
+    notServing: 'stays',
+    behind: 'stays',
+  });
+});
+
+test('a leader moves only to a voter that can write and has a strictly better rank', () => {
+  const outcomesWith = (fault: keyof ReportedFaults): string[] =>
+    [...Object.values(ranks), 99].map((rank) => {
+      const { faults, reports, run } = createLeader();
+      faults[fault] = true;
+      for (const name of [b, c]) reports.set(name, { ...fit, rank });
+      return run().slice(0, 5);
+    });
+  assert.deepEqual(outcomesWith('unverified'), ['trans', 'stays', 'stays', 'stays', 'stays']);
+  assert.deepEqual(outcomesWith('apiFailing'), ['trans', 'trans', 'stays', 'stays', 'stays']);
+  assert.deepEqual(outcomesWith('diskFull'), ['trans', 'trans', 'stays', 'stays', 'stays']);
+});
+
+test('the successor has the best rank, then the longest log, and is one that safety allows', () => {
+  const { node, faults, reports, forbidden, acknowledge, run } = createLeader();
+  faults.apiFailing = true;
+  propose(node, 'x');
+  acknowledge([c]);
+  assert.equal(run(), 'transfers to c at 2');
+  acknowledge([b]);
+  reports.set(b, { ...fit, rank: ranks.impaired });
+  assert.match(run(), /^transfers to c/);
+  forbidden.add(c);
+  assert.match(run(), /^transfers to b/);
+  forbidden.add(b);
+  assert.equal(run(), 'stays');
+});
+
+test('a leader stays unless the voters that can vote are a quorum', () => {
+  const { faults, reports, run } = createLeader();
+  faults.diskFull = true;
+  reports.delete(c);
+  assert.equal(run(), 'stays');
+  reports.set(c, full);
+  assert.equal(run(), 'stays');
+  reports.set(c, { ...fit, rank: ranks.cannotWrite });
+  assert.equal(run(), 'transfers to b at 2');
+});
+
+test('a fault that the others report a second later does not move the leadership', () => {
+  const { faults, reports, run } = createLeader();
+  faults.diskFull = true;
+  const fillLater = (tick: number): void => {
+    if (tick === 2) for (const name of [b, c]) reports.set(name, full);
+  };
+  assert.equal(run(fillLater), 'stays');
+});
+
+test('a stall raises an alarm, also on a sole voter, and a former leader keeps it until writes advance', () => {
+  const alone = createLeader(['a']);
+  alone.faults.processStalled = true;
+  assert.deepEqual([alone.run(), ...alone.alarms.keys()], ['stays', 'writes_stalled']);
+  alone.faults.processStalled = false;
+  assert.deepEqual([alone.run(), ...alone.alarms.keys()], ['stays']);
+
+  const { faults, alarms, watch, run, follow, tick } = createLeader();
+  faults.processStalled = true;
+  run();
+  follow();
+  for (let ticks = 0; ticks < 10; ticks++) tick();
+  watch.recordApplied([entryAt(3, 3, 'barrier')]);
+  tick();
+  assert.deepEqual([...alarms.keys()], ['writes_stalled']);
+  watch.recordApplied([entryAt(4, 3)]);
+  tick();
+  assert.deepEqual([...alarms.keys()], []);
+});
+
+test('a leader whose log reaches no follower steps down', () => {
+  const { node, alarms, run } = createLeader();
+  propose(node, 'x');
+  assert.equal(run(), 'steps down at 5');
+  assert.match(alarms.get('writes_stalled') ?? '', /no quorum took its log/);
+});
+
+test('one to which no follower can forward a write transfers, as they have its log', () => {
+  const { connected, run } = createLeader();
+  connected.clear();
+  assert.equal(run(), 'transfers to b at 5');
+});
+
+test('on a connection that is in doubt, only steady acknowledgements keep the leader', () => {
+  const runAcknowledging = (isAcknowledged: (tick: number) => boolean): string => {
+    const { node, connected, acknowledge, run } = createLeader();
+    connected.clear();
+    return run((tick) => {
+      if (!isAcknowledged(tick)) return;
+      propose(node, 'x');
+      acknowledge([b]);
+    });
+  };
+  assert.deepEqual(
+    [runAcknowledging((tick) => tick === 2), runAcknowledging(() => true)],
+    ['transfers to b at 6', 'stays'],
+  );
+});
+
+test('a large entry on a slow link is no stall, unless it always breaks off', () => {
+  const { node, partial, run } = createLeader();
+  propose(node, 'x');
+  assert.equal(
+    run((tick) => (partial.sent = 1000 * tick)),
+    'stays',
+  );
+  assert.match(
+    run((tick) => (partial.sent = 1000 * (tick % 3))),
+    /^steps down/,
+  );
+});
+
+test('nor is a wait behind a forwarded request, for as long as that advances', () => {
+  const { node, partial, run } = createLeader();
+  propose(node, 'x');
+  assert.equal(
+    run((tick) => (partial.arriving = 500 * (1 + tick))),
+    'stays',
+  );
+  assert.equal(run(), 'steps down at 4');
+});
+
+test('a leader whose log stalls stays if the others could not elect one without it', () => {
+  const { node, reports, alarms, run } = createLeader();
+  reports.set(c, full);
+  propose(node, 'x');
+  assert.equal(run(), 'stays');
+  assert.ok(alarms.has('writes_stalled'));
+  assert.match(alarms.get('link_stalled') ?? '', /^heartbeats reach b, but/);
+});
+
+test('the stalled link of a read replica raises no alarm, on either side', () => {
+  const { node, alarms, acknowledge, run } = createLeader(['a', 'b', 'c'], ['r']);
+  propose(node, 'x');
+  acknowledge([b, c]);
+  assert.deepEqual([run(), ...alarms.keys()], ['stays']);
+
+  const replica = createLeader(['b', 'c'], ['a']);
+  replica.connected.clear();
+  replica.follow();
+  for (let ticks = 0; ticks < 10; ticks++) replica.tick();
+  assert.deepEqual([replica.watch.stalls.isCutOff, ...replica.alarms.keys()], [true]);
+});
+
+test('a node that gave up keeps its rank until one leader has lasted a minute', () => {
+  const { faults, watch, run, follow, tick } = createLeader();
+  const rankAfter = (ticks: number): number => {
+    for (let count = 0; count < ticks; count++) tick();
+    return watch.report.rank;
+  };
+  faults.processStalled = true;
+  run();
+  faults.processStalled = false;
+  follow();
+  assert.equal(rankAfter(60), ranks.cannotWrite);
+  assert.equal(rankAfter(1), ranks.fit);
+  follow(c);
+  assert.equal(rankAfter(1), ranks.cannotWrite);
+  watch.recordApplied([entryAt(3, 4)]);
+  assert.equal(rankAfter(5), ranks.cannotWrite, 'a write just after an election proves nothing');
+  watch.recordApplied([entryAt(4, 4)]);
+  assert.equal(rankAfter(1), ranks.impaired);
+  assert.equal(rankAfter(121), ranks.fit);
+  follow();
+  assert.equal(rankAfter(1), ranks.fit, 'after a quiet period it is forgotten');
+});
+
+test('a node that gives up again stays impaired for twice as long each time', () => {
+  const { node, faults, watch, acknowledge, run, follow, tick } = createLeader();
+  const giveUp = (): number => {
+    faults.unverified = true;
+    assert.match(run(), /^transfers/);
+    faults.unverified = false;
+    follow();
+    let ticks = 0;
+    for (tick(); watch.report.rank === ranks.impaired; tick()) ticks += 1;
+    node.becomeLeader();
+    acknowledge();
+    return ticks;
+  };
+  assert.deepEqual([giveUp(), giveUp(), giveUp()], [60, 120, 240]);
+});
+
+test('slow syncs move the leadership if they last, and a quorum can vote in time', () => {
+  const { watch, reports, alarms, run } = createLeader();
+  const syncEvery2s = (tick: number): void => {
+    if (tick % 2 === 1) watch.disk.recordSync(2000);
+  };
+  assert.equal(
+    run((tick) => watch.disk.recordSync(tick % 10 === 0 ? 30_000 : 1)),
+    'stays',
+  );
+  assert.equal(run(syncEvery2s), 'transfers to b at 9');
+  reports.delete(c);
+  run(syncEvery2s, 3);
+  assert.deepEqual([run(syncEvery2s), ...alarms.keys()], ['stays', 'disk_slow']);
+  assert.deepEqual([run(() => watch.disk.recordSync(1)), ...alarms.keys()], ['stays']);
+});
+
+test('one slow sync makes a follower impaired, and two that outlast an election unable to vote', () => {
+  const { watch, tick } = createLeader();
+  const rankAfterSync = (ms: number): number => {
+    watch.disk.recordSync(ms);
+    tick();
+    return watch.report.rank;
+  };
+  assert.deepEqual([1, 150, 1, 8000, 700, 1, 1].map(rankAfterSync), [1, 2, 1, 2, 4, 2, 1]);
+});
+
+/** A leader whose followers' clocks are ahead of its own by these amounts. */
+const withClocks = (...offsetsMs: readonly number[]) => {
+  const leader = createLeader(['a', 'b', 'c'].slice(0, 1 + offsetsMs.length));
+  for (const [at, offsetMs] of offsetsMs.entries())
+    leader.reports.set(at === 0 ? b : c, { ...fit, wallMs: nowMs + offsetMs });
+  return { ...leader, outcome: leader.run(), alarm: leader.alarms.get('clock_differs') };
+};
+
+test('a clock that is two seconds from the median raises an alarm, until it is corrected', () => {
+  assert.equal(withClocks(1900, -1900).alarm, undefined);
+  const { outcome, alarm, alarms, reports, run } = withClocks(0, -7000);
+  assert.equal(outcome, 'stays');
+  assert.match(alarm ?? '', /^the clock of c is about 7 s behind the median/);
+  reports.set(c, fit);
+  run();
+  assert.equal(alarms.size, 0);
+});
+
+test('a leader whose clock is ten seconds off moves to a voter whose clock is right', () => {
+  assert.equal(withClocks(-9000, -9000).outcome, 'stays');
+  assert.equal(withClocks(60_000, 60_000).outcome, 'transfers to b at 2');
+  assert.equal(withClocks(-30_000, -15_000).outcome, 'transfers to c at 2');
+  assert.equal(withClocks(60_000).outcome, 'stays', 'of two clocks, neither is known to be right');
+});
+
+test('one delayed reply is no wrong clock', () => {
+  const { reports, alarms, run } = createLeader();
+  run((tick) => {
+    assert.equal(alarms.size, 0);
+    reports.set(b, { ...fit, wallMs: nowMs - (tick % 2) * 5000 });
+  });
+});
+
+test('a node learns of its wrong clock from heartbeats, and keeps the alarm under a new leader', () => {
+  const heartbeat = heartbeatMessage(2) as Heartbeat;
+  const sent = withClocks(0, 7000).watch.annotate({ ...heartbeat, from: a, to: c });
+  assert.partialDeepStrictEqual(sent, { clockSkewMs: 7000 });
+
+  const { watch, alarms, follow, tick } = createLeader();
+  const alarmAfter = (from: NodeId, clockSkewMs: number, ticks: number) => {
+    watch.receive([{ ...heartbeat, from, clockSkewMs }]);
+    for (let count = 0; count < ticks; count++) tick();
+    return alarms.get('clock_differs')?.slice(0, 27);
+  };
+  follow();
+  assert.equal(alarmAfter(b, 7000, 10), 'the clock of a is about 7 s');
+  follow(c);
+  assert.equal(alarmAfter(c, 0, 4), 'the clock of a is about 7 s');
+  assert.equal(alarmAfter(c, 0, 4), undefined);
+});
+
+test('voters with full disks are reported if the quorum depends on them', () => {
+  const { watch, reports, run, follow } = createLeader();
+  const blocking = (): string => {
+    run();
+    return watch.followers.blockingFullVoters.join();
+  };
+  reports.set(b, full);
+  assert.equal(blocking(), '');
+  reports.set(c, full);
+  assert.equal(blocking(), 'b,c');
+  reports.delete(c);
+  assert.equal(blocking(), 'b');
+  follow();
+  assert.equal(blocking(), '');
+});
+
+test('a voter with 1.4 is ranked by its health, and as impaired if that call stalls', async () => {
+  const { watch, reports, tick } = createLeader();
+  const callsOf = createCallNetwork();
+  serveHealth(callsOf('a'), watch, () => 0);
+  reports.set(b, undefined);
+  const rankWith = async (health?: object): Promise<number> => {
+    callsOf('b').serve(peerCalls.health, () =>
+      health === undefined
+        ? assert.fail('no reply')
+        : { wallMs: nowMs, stalledMs: 0, isFull: false, canServe: true, diskMs: 2, ...health },
+    );
+    tick();
+    await pollIfOlder(b, callsOf('a'), watch, 600);
+    return watch.ranking.rankOf(b);
+  };
+  assert.equal(await rankWith({}), ranks.fit);
+  assert.equal(await rankWith({ stalledMs: 1000 }), ranks.impaired);
+  assert.equal(await rankWith({ canServe: false }), ranks.cannotWrite);
+  assert.equal(await rankWith({ diskMs: 2000 }), ranks.cannotVote);
+  assert.equal(await rankWith({ isFull: true }), ranks.cannotVote);
+  assert.equal(await rankWith(), ranks.impaired);
+  const own = await callsOf('c').call('a', peerCalls.health, null, 1000);
+  assert.deepEqual(own, { wallMs: nowMs, stalledMs: 0, isFull: false, canServe: true, diskMs: 0 });
+});

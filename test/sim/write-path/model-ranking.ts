@@ -1,0 +1,59 @@
+// Runs the real ranking on a simulated node, as server/raft-node.ts does. A leader learns the ranks
+// of the others only from the heartbeat replies that the simulated network delivers.
+import { rankingTickMs, stallTicks } from '#cluster/leadership/limits.ts';
+import { RankWatch, type ReportedFaults } from '#cluster/leadership/rank-watch.ts';
+import { StallCounter } from '#io/stall-counter.ts';
+import { logIndex, type NodeId } from '#raft/types.ts';
+import { WriterActivity } from '#replication/writer-activity.ts';
+import { timeScale } from '#test/sim/fault-profile.ts';
+import type { Incarnation } from '#test/sim/sim-node.ts';
+import type { FaultKind } from '#test/sim/slow-faults.ts';
+import type { World } from '#test/sim/world.ts';
+import type { ModelWriter } from './model-writer.ts';
+
+const alarms = { raise: () => undefined, clear: () => undefined };
+
+/** Ranks the node until it stops. */
+export const watchRank = (world: World, incarnation: Incarnation, model: ModelWriter): void => {
+  const { id, raft } = incarnation.node;
+  const has = (kind: FaultKind): boolean => world.slow.has(id, kind);
+  const writer = new WriterActivity();
+  const [log, apply] = [new StallCounter(), new StallCounter()];
+  const faults = (): ReportedFaults => ({
+    logStalled: log.ticks >= stallTicks,
+    diskFull: has('a full disk'),
+    processStalled: writer.stalledTicks >= stallTicks || has('a hung API server'),
+    apiFailing: world.slow.isApiFailing(id),
+    dataUnusable: has('unusable data'),
+    notServing: has('a stop ahead'),
+    unverified: has('unverified data'),
+    behind: apply.ticks > 0,
+  });
+  const isUp = (name: string): boolean => world.slow.isBulkLinkUp(id, name as NodeId);
+  const watch = new RankWatch({
+    self: id,
+    raft,
+    faults,
+    mayLead: () => true,
+    canAppend: () => !has('a full disk'),
+    transport: { isUp, isFlowing: isUp, partialBytes: () => 0 },
+    electionMs: 600,
+    wallMs: () => 1e6 + timeScale * world.queue.now + world.slow.clockErrorMsOf(id),
+    alarms,
+  });
+  incarnation.rankWatch = watch;
+  incarnation.hasInheritedWrites = () =>
+    (raft.termAt(logIndex(model.appliedIndex + 1)) ?? raft.lastTerm) === raft.softState.term;
+  model.onApplied = (entry) => watch.recordApplied([entry]);
+  const tick = (): void => {
+    model.later(rankingTickMs / timeScale, tick);
+    writer.tick(model.sample());
+    log.tick(has('a full disk') ? undefined : incarnation.syncingSinceMs);
+    const isBehind = model.appliedIndex < incarnation.node.database.appliedIndex;
+    apply.tick(isBehind ? model.appliedIndex : undefined);
+    const wasLeader = raft.softState.role === 'leader';
+    watch.tick();
+    if (wasLeader && raft.softState.role !== 'leader') world.counts.stalledStepDowns += 1;
+  };
+  model.later(world.random.below(rankingTickMs / timeScale), tick);
+};

@@ -1,6 +1,6 @@
 // Decides whether this replica's data can be trusted. Statement outcomes are compared through
 // heartbeat replies, and full content periodically or on request. Raft's safety does not depend on
-// this module: at worst it stops reads, reports a fault to the ranking or asks for the leader's snapshot.
+// this module: at worst it stops reads, lowers a rank or asks for the leader's snapshot.
 
 import { Buffer } from 'node:buffer';
 import type { Ranking } from '#cluster/leadership/ranking.ts';

@@ -4,7 +4,7 @@
 export const tickMs = 1000;
 
 /**
- * A difference must persist for this many further ticks. Diverged chains stay different, so waiting is
+ * A difference must last for this many more ticks. Diverged chains stay different, so waiting is
  * harmless, and it filters out notes that a snapshot has made obsolete.
  */
 export const ticksUntilConfirmed = 2;

@@ -62,7 +62,7 @@ export interface Heartbeat extends Envelope {
   readonly readContext: number;
   /** The leader's uncapped commit index. Used only by drivers. */
   readonly leaderCommitIndex?: LogIndex;
-  /** How far the receiver's clock is from the voters' median, if it is wrong. Used only by drivers. */
+  /** How far a wrong clock of the receiver is from the voters' median. Used only by drivers. */
   readonly clockSkewMs?: number;
 }
 

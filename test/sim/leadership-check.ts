@@ -6,7 +6,7 @@ import type { Workload } from './sim-clients.ts';
 import { allFaultKinds, faultKinds, type SlowFault } from './slow-faults.ts';
 import type { World } from './world.ts';
 
-/** Beyond the minute for which a node keeps its rank, and twice that if a fault follows the leader. */
+/** Beyond the minute for which a node keeps its rank; longer if a fault follows the leader. */
 const [observedSeconds, observedSecondsIfHidden] = [80, 165];
 /** A leader that has stayed for this long has had every reason to go. */
 const unchangedSeconds = 25;

@@ -45,7 +45,7 @@ export interface Incarnation {
   syncingSinceMs: number | undefined;
   /** Set in runs with slow faults. */
   rankWatch?: RankWatch;
-  /** On a leader in such a run: whether it has applied the writes of earlier terms, as reads need. */
+  /** On a leader in such a run: whether it has applied earlier terms, as reads need. */
   hasInheritedWrites?: () => boolean;
   turnScheduled: boolean;
 }

@@ -3,7 +3,6 @@
 // taken a key, and have the same values.
 import { isDeepStrictEqual } from 'node:util';
 import type { Engine } from '#db/sqlite/connection.ts';
-import type { KeptColumns } from './kept-columns.ts';
 import { keyText, parentKeyText } from './keys.ts';
 import { cannotUndo } from './report.ts';
 import type { ChangedRow, Row } from './row-finder.ts';
@@ -35,6 +34,11 @@ const valueOverheadBytes = 32;
 /** The positions at which two versions of a row differ; all, if one does not exist. */
 export const differences = (left: Row | undefined, right: Row | undefined): readonly number[] =>
   [...(left ?? right ?? []).keys()].filter((at) => left?.[at] !== right?.[at]);
+
+/** See kept-columns.ts. */
+interface KeptColumns {
+  without(reversal: Reversal): Reversal;
+}
 
 export class NetChanges {
   /** By the name of the table, then by the identity of the row. No inner map is empty. */

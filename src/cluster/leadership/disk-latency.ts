@@ -32,7 +32,7 @@ export class DiskLatency {
     this.#alarms = alarms;
   }
 
-  /** How long the next sync is likely to take, or 0 if the disk is fast. One pause is no evidence. */
+  /** How long the next sync is likely to take; 0 on a fast disk. One pause is no evidence. */
   get syncMs(): number {
     return this.isSuspect ? Math.min(this.#lastMs, this.#beforeLastMs) : 0;
   }

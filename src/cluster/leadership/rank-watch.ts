@@ -80,7 +80,7 @@ export class RankWatch {
     }
   }
 
-  /** Call it with the entries that this node has applied. Only a write shows that a leader works. */
+  /** Call it with the entries that this node has applied. Empty ones prove too little. */
   recordApplied(entries: readonly Entry[]): void {
     if (entries.some(isCommand)) this.ranking.recordWrite();
   }

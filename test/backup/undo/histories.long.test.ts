@@ -218,7 +218,7 @@ test('kept columns may change at any time, and all others get their earlier valu
       const columns = kept.map((name) => (name === 'body' ? 'child.body' : name));
       const before = cellsOf(incident);
       run(incident, 'thief', chosen);
-      /** It leaves out the rows that the thief has inserted, whose deletion compares all columns. */
+      /** Not the rows that the thief has inserted, whose deletion compares all columns. */
       const editKeptColumns = (remainder: number): void => {
         for (const [table, name] of columns.map((column) => column.split('.'))) {
           const ids = [...before.keys()].flatMap((cell) => cell.split(`${table}.v `)[1] ?? []);

@@ -1,4 +1,4 @@
-// Faults on several nodes at once, which a change of leader cannot cure, and clusters of two releases.
+// Faults on several nodes at once, and clusters of two releases.
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

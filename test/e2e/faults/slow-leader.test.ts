@@ -127,7 +127,7 @@ test('a cluster replaces a leader that makes no progress', needsFileFaults, asyn
     assert.ok(await tryWrite(leader));
     await paused.waitForAlarm('log_stalled');
     for (const { at } of followers) proxy.stallLarge(leader.at, at, 1400);
-    // Everything but heartbeats queues behind this write, and the leader must hear that the disk is back.
+    // All but heartbeats queues behind this write, yet the leader must hear that the disk is back.
     assert.equal(await tryWrite(leader, 4000, 1000), false);
     paused.files.heal();
     await writeUntilReplaced(leader, other, 4000);

@@ -1,4 +1,4 @@
-// Runs the simulator with one mutation of the sequencer or the ranking, and prints the first failure.
+// Runs the simulator with one of the mutations in mutations.ts, and prints the first failure.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { registerHooks } from 'node:module';

@@ -1,8 +1,13 @@
 # Scrapes a cluster over HTTPS, as a user with only the `metrics` permission.
 #
 #   stockade user add prometheus --perms metrics
+#
+# Each further cluster has its own CA and users, so it gets a copy of this job, with a name such as
+# stockade-staging. The alerts and the dashboard tell clusters apart by that name.
 scrape_configs:
   - job_name: stockade
+    # The rules need several samples in two minutes. Prometheus' default is one a minute.
+    scrape_interval: 15s
     scheme: https
     metrics_path: /metrics
     tls_config:

@@ -180,6 +180,8 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
     samples: () => [
       ...counters.samples(),
       ...serviceSamples(authorizer, queue, running, backend),
+      ...recorder.counts.samples(),
+      ...running.writeDurations.samples('stockade_write_duration_seconds'),
       ...changes.samples(),
     ],
     giveNotice: (ms) => listener.giveNotice(ms),

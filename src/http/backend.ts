@@ -114,7 +114,7 @@ export interface Backend {
   /** Makes applied entries durable and compacts the log to `trailing` entries (0: the default). */
   snapshot(trailing: number): Promise<SnapshotReply>;
   /** Lists the running requests of all API servers of this node. */
-  queries(): Promise<readonly RunningQuery[]>;
+  queries(): Promise<readonly ListedQuery[]>;
   /** Kills a request in any API server of this node, or in its writer. */
   kill(id: string): Promise<DoneReply>;
   /** Asks all members for their alarms, backups, lag and running requests. */
@@ -172,8 +172,11 @@ export interface BackendProposal extends SubmittedWrite {
   readonly frees: boolean;
 }
 
-/** A running data request, as `/queries` lists it. */
+/** A running data request of an API server. */
 export type RunningQuery = Message<typeof runningQuerySchema>;
+
+/** An entry of `/queries`: a request, or the transaction that holds the writer. */
+export type ListedQuery = Omit<ClusterOverview['queries'][number], 'node'>;
 
 /** A read to run in one snapshot; statements are encoded as a Command. */
 export interface BackendRead extends ReaderJob {

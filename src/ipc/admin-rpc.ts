@@ -54,6 +54,15 @@ export interface AdminStatus {
   readonly notReadyReason?: string;
   /** Absent unless backups are configured. The lag is null without a recent report of a leader. */
   readonly archive?: { readonly archivedIndex: number; readonly lagSeconds: number | null };
+  /** The disk of the data directory. Nodes before 1.5 do not say. */
+  readonly disk?: {
+    readonly freeBytes: number;
+    readonly totalBytes: number;
+    /** Writes are refused with less free space than this. */
+    readonly refusalBytes: number;
+    /** With its WAL. Absent while the files are being replaced. */
+    readonly databaseBytes?: number;
+  };
   /** Messages of the active alarms. */
   readonly alarms?: readonly string[];
   readonly members: readonly AdminMember[];

@@ -2,7 +2,8 @@
 import * as Type from 'typebox';
 import { closedObject, count, nullable } from './shapes.ts';
 
-export const queryStates = [
+/** Members that run 1.4 refuse a report with any other state. */
+export const requestStates = [
   'waiting',
   'authorizing',
   'reading',
@@ -11,6 +12,13 @@ export const queryStates = [
   'forwarded',
   'sending',
 ] as const;
+
+/** The transaction that holds the writer: during one of its steps, and between them. */
+export const transactionStates = ['in transaction', 'idle in transaction'] as const;
+
+export type TransactionState = (typeof transactionStates)[number];
+
+export const queryStates = [...requestStates, ...transactionStates] as const;
 
 const node = Type.String({ description: 'The member that reported it.' });
 const time = Type.String({ description: 'RFC 3339.' });

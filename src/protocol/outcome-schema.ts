@@ -2,7 +2,7 @@
 import * as Type from 'typebox';
 import { amount, bytes, fields, flag, kinds, text } from '#json/message-shape.ts';
 import { count } from '#json/shapes.ts';
-import { furtherTexts, measuredTextsMax } from './statement-cost.ts';
+import { furtherTexts, measuredTextsMax, sqlFailureCodes } from './statement-cost.ts';
 
 /** The bounds keep every sum of such numbers finite. */
 const ofRequest = Type.Number({ minimum: 0, maximum: 1e15 });
@@ -12,6 +12,7 @@ export const costsSchema = Type.Array(
     text: count({ minimum: furtherTexts }),
     calls: ofRequest,
     errors: ofRequest,
+    errorsByCode: Type.Optional(Type.Array(ofRequest, { maxItems: sqlFailureCodes.length })),
     rows: ofRequest,
     totalMs: ofRequest,
     longestMs: ofRequest,

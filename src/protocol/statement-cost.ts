@@ -1,16 +1,46 @@
 // What the statements of one request cost. The reader or writer that runs them measures it.
 
+/** SQLite's primary result codes that a statement can have, and that of too large a result. */
+export const sqlFailureCodes = [
+  'SQLITE_ERROR',
+  'SQLITE_CONSTRAINT',
+  'SQLITE_MISMATCH',
+  'SQLITE_RANGE',
+  'SQLITE_READONLY',
+  'SQLITE_TOOBIG',
+  'result_too_large',
+] as const;
+
+export type SqlFailureCode = (typeof sqlFailureCodes)[number];
+
+/** Shortens an extended code. Any other code, or none, counts as `SQLITE_ERROR`. */
+export const sqlFailureCodeOf = (code = ''): SqlFailureCode =>
+  code === 'RESPONSE_TOO_LARGE'
+    ? 'result_too_large'
+    : (sqlFailureCodes.find((primary) => code.startsWith(primary)) ?? 'SQLITE_ERROR');
+
 /** The sum over the runs of one text. */
 export interface StatementCost {
   /** An index into the request's texts, or {@link furtherTexts}. */
   readonly text: number;
   calls: number;
   errors: number;
+  /** `errors` by their position in {@link sqlFailureCodes}. Absent if there are none. */
+  errorsByCode?: readonly number[];
   /** Returned or changed. */
   rows: number;
   totalMs: number;
   longestMs: number;
 }
+
+/** Counts a run that has failed with this code. */
+export const addFailure = (cost: StatementCost, code: string | undefined): void => {
+  const failed = sqlFailureCodeOf(code);
+  cost.errors += 1;
+  cost.errorsByCode = sqlFailureCodes.map(
+    (known, at) => (cost.errorsByCode?.[at] ?? 0) + Number(known === failed),
+  );
+};
 
 /** A request reports this many texts separately. */
 export const measuredTextsMax = 256;

@@ -123,6 +123,11 @@ export class FairQueue {
     return this.#size;
   }
 
+  /** All waiting requests. */
+  get writes(): readonly PendingWrite[] {
+    return [...this.#rotation].flatMap(({ writes }) => writes);
+  }
+
   /** Adds a request at the end of its user's queue; false if that is full. */
   push(write: PendingWrite): boolean {
     const user = this.#user(write.request.user);

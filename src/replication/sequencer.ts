@@ -242,6 +242,15 @@ export class Sequencer {
     return state.kind === 'executing' ? state.running?.request : undefined;
   }
 
+  /** The requests that wait for the writer: in the queue, or in a batch with a slow request. */
+  get waiting(): readonly WriteRequest[] {
+    const state = this.#state;
+    const batch = state.kind === 'executing' && state.running !== undefined ? state.writes : [];
+    return [...batch, ...this.#queue.writes]
+      .map(({ request }) => request)
+      .filter((request) => request !== this.running);
+  }
+
   /** Whether the writer has been sent a batch or a step, and has not replied. */
   get isExecuting(): boolean {
     const state = this.#state;

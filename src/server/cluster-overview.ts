@@ -11,7 +11,7 @@ import type { ClusterOverview } from '#json/cluster-overview.ts';
 import { adviceFor, worstFirst } from '#telemetry/alarm-table.ts';
 import { askOthers, isReadReplica, type MemberReplies, type MemberReply } from './ask-members.ts';
 import type { RaftNode } from './raft-node.ts';
-import { type RequestHosts, runningQueries } from './running-queries.ts';
+import { type RequestHosts, runningRequests } from './running-queries.ts';
 
 type Reports = readonly MemberReply<MemberOverview>[];
 
@@ -34,9 +34,23 @@ const describeBackups = ({ backups }: RaftNode): Pick<MemberOverview, 'backups'>
   };
 };
 
+/** The transaction comes first, so that the writes which wait for it cannot displace it. */
+const describeQueries = async (
+  node: RaftNode,
+  apiServers: RequestHosts,
+): Promise<MemberOverview['queries']> => {
+  const requests = (await runningRequests(node, apiServers)).toSorted(longestFirst);
+  const { listed } = node.transactions;
+  if (listed === undefined) return requests;
+  const transactionState = listed.state;
+  return [
+    { ...listed, kind: 'transaction-open', state: 'executing', transactionState },
+    ...requests,
+  ];
+};
+
 const describeOwn = async (node: RaftNode, apiServers: RequestHosts): Promise<MemberOverview> => ({
-  queries: (await runningQueries(node, apiServers))
-    .toSorted(longestFirst)
+  queries: (await describeQueries(node, apiServers))
     .slice(0, reportedQueriesMax)
     // The member that forwarded a request chose these, and could make this reply invalid.
     .map((query) => ({
@@ -105,7 +119,13 @@ const mergeQueries = (reports: Reports): ClusterOverview['queries'] => {
       .map(({ id }) => id),
   );
   return reports
-    .flatMap(({ name, reply }) => reply.queries.map((query) => ({ ...query, node: name })))
+    .flatMap(({ name, reply }) =>
+      reply.queries.map(({ state, transactionState, ...query }) => ({
+        ...query,
+        state: transactionState ?? state,
+        node: name,
+      })),
+    )
     .filter(({ id, state }) => state !== 'forwarded' || !runByVoters.has(id))
     .sort(longestFirst);
 };

@@ -170,7 +170,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   opened.defer(() => writes.stop());
   const { sequencer, feed } = writes;
   feed.on('error', onFatal);
-  const transactions = new LeaderTransactions(writes, random);
+  const transactions = new LeaderTransactions(writes, random, log);
   const { electionMs } = config.raft;
   const contact = new LeaderContact({ raft, driver, feed, nowMs: machineMs, electionMs });
   const rounds = new ReadRounds(raft, driver);

@@ -1,6 +1,7 @@
-// Lists the running requests of this node, and cancels a request here or on any member.
+// Lists the running requests and the open transaction of this node, and cancels one of them here
+// or on any member.
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import type { RunningQuery } from '#http/backend.ts';
+import type { ListedQuery, RunningQuery } from '#http/backend.ts';
 import type { KillResult } from '#http/service/running-requests.ts';
 import type { DoneReply } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
@@ -13,23 +14,43 @@ export type RequestHosts = Pick<ApiServers, 'queries' | 'kill'>;
 const killTimeoutMs = 5000;
 
 /** The requests of all API servers of this node. */
-export const runningQueries = async (
+export const runningRequests = async (
   node: RaftNode,
   apiServers: RequestHosts,
 ): Promise<readonly RunningQuery[]> => {
   const running = await apiServers.queries();
   const executing = node.writes.sequencer.running?.requestId;
-  return running.map((query) =>
-    query.state === 'proposed' && query.id === executing ? { ...query, state: 'executing' } : query,
-  );
+  const waiting = new Set(node.writes.sequencer.waiting.map(({ requestId }) => requestId));
+  return running.map((query) => {
+    if (query.state !== 'proposed') return query;
+    if (query.id === executing) return { ...query, state: 'executing' };
+    return waiting.has(query.id) ? { ...query, state: 'waiting' } : query;
+  });
+};
+
+/** Those requests, and the transaction that holds the writer. */
+export const runningQueries = async (
+  node: RaftNode,
+  apiServers: RequestHosts,
+): Promise<readonly ListedQuery[]> => {
+  const requests = await runningRequests(node, apiServers);
+  const { listed } = node.transactions;
+  return listed === undefined ? requests : [{ ...listed, kind: 'transaction-open' }, ...requests];
 };
 
 const mostDecisive = (results: readonly KillResult[]): KillResult =>
   (['killed', 'proposed', 'forwarded'] as const).find((one) => results.includes(one)) ?? 'unknown';
 
+const killOwn = async (
+  node: RaftNode,
+  apiServers: RequestHosts,
+  id: string,
+): Promise<KillResult> =>
+  node.transactions.kill(id) ? 'killed' : mostDecisive(await apiServers.kill(id));
+
 /** Lets voters cancel this node's requests. */
 export const serveKill = (node: RaftNode, apiServers: RequestHosts): void =>
-  node.peers.calls.serve(peerCalls.kill, async (id) => mostDecisive(await apiServers.kill(id)));
+  node.peers.calls.serve(peerCalls.kill, (id) => killOwn(node, apiServers, id));
 
 const replyFor = (node: RaftNode, result: KillResult, searched: string): DoneReply => {
   if (result === 'killed') return { kind: 'done' };
@@ -52,7 +73,7 @@ export const killHere = async (
   node: RaftNode,
   apiServers: RequestHosts,
   id: string,
-): Promise<DoneReply> => replyFor(node, mostDecisive(await apiServers.kill(id)), 'this node');
+): Promise<DoneReply> => replyFor(node, await killOwn(node, apiServers, id), 'this node');
 
 /** As `killHere`, and asks the other members unless this node decides the matter. */
 export const killAnywhere = async (
@@ -60,7 +81,7 @@ export const killAnywhere = async (
   apiServers: RequestHosts,
   id: string,
 ): Promise<DoneReply> => {
-  const own = mostDecisive(await apiServers.kill(id));
+  const own = await killOwn(node, apiServers, id);
   if (own === 'killed' || own === 'proposed' || isReadReplica(node, node.identity.name))
     return replyFor(node, own, 'this node');
   const { replies, unanswered } = await askOthers(node, peerCalls.kill, id, killTimeoutMs);

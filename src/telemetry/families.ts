@@ -17,6 +17,13 @@ export const families: Readonly<Record<string, Family>> = {
   stockade_http_request_duration_seconds: histogram(
     'Time from the request headers to the response, by route.',
   ),
+  stockade_statements_total: counter('SQL statements of all APIs, including those that failed.'),
+  stockade_statement_failures_total: counter(
+    "Failed statements, by SQLite's primary code, or by the error code of their request.",
+  ),
+  stockade_write_duration_seconds: histogram(
+    'On the leader: duration of writes, BEGIN and COMMIT, including their wait for the writer.',
+  ),
   stockade_authorization_cache_hits_total: counter('Requests authorized from the cache.'),
   stockade_authorization_cache_misses_total: counter('Requests authorized by a reader.'),
   stockade_slow_requests_total: counter(

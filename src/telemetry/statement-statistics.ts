@@ -14,13 +14,15 @@ export interface Totals {
 
 export interface StatementTotals extends Totals {
   readonly user: string;
-  /** Without literals, or one of the two texts below. */
+  /** Without literals, or one of the texts below. */
   readonly text: string;
 }
 
 /** These are comments, which no redacted statement has. */
 export const otherStatements = '-- other statements';
 export const idleInTransaction = '-- idle in transaction';
+export const expiredAfter = (statement: string): string =>
+  `-- transaction expired after: ${statement}`;
 
 /** Not a valid user name. */
 const otherUsers = '(other users)';

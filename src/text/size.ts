@@ -10,3 +10,10 @@ export const expandSize = (text: string): string => {
   const unit = (suffix === 'B' ? 1000 : 1024) ** ('KMGT'.indexOf(prefix.toUpperCase()) + 1);
   return String(Math.round(Number(amount) * unit));
 };
+
+/** As in `1.5 GiB`. */
+export const formatBytes = (bytes: number): string => {
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
+  const amount = (bytes / 1024 ** power).toLocaleString('en', { maximumFractionDigits: 1 });
+  return `${amount} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
+};

@@ -35,6 +35,9 @@ const continuation = {
   claim: maybe(fields({ token, nextToken: token, repeatsCommit: flag })),
 };
 
+/** Longer than a statement that `redactSql` has truncated. */
+const shownText = Type.String({ maxLength: 256 });
+
 const statements = {
   ...timeouts,
   /** An encoded, authorized Command. With `transaction`, a failure undoes the whole step. */
@@ -43,6 +46,8 @@ const statements = {
   frees: maybe(flag),
   /** The format of the results, as a combination of `renderBits`. */
   render: count(),
+  /** For the list of running requests: how many statements it has, and the last without values. */
+  shown: maybe(fields({ statements: count(), text: shownText })),
 };
 
 export const transactionStepSchema = kinds([
@@ -51,6 +56,8 @@ export const transactionStepSchema = kinds([
     ...caller,
     kind: Type.Literal('open'),
     credential,
+    /** The client's IP address. */
+    address: maybe(name),
     foreignKeys: maybe(flag),
     /**
      * Statements to run as soon as the transaction is open, which saves a round trip while it holds

@@ -6,6 +6,7 @@ import { createHash } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
 import { invariant, unreachable } from '#invariant.ts';
 import type { Random } from '#io/random.ts';
+import type { TransactionState } from '#json/cluster-overview.ts';
 import type { Message } from '#json/message-shape.ts';
 import { firstStepBytesMax, transactionTotalMs } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
@@ -20,7 +21,12 @@ import {
   type WriteRequest,
 } from '#protocol/write-request.ts';
 import type { WritePath } from '#replication/write-path.ts';
-import { idleInTransaction, StatementStatistics } from '#telemetry/statement-statistics.ts';
+import type { Logger } from '#telemetry/logger.ts';
+import {
+  expiredAfter,
+  idleInTransaction,
+  StatementStatistics,
+} from '#telemetry/statement-statistics.ts';
 import { BatonTokens } from './baton-tokens.ts';
 import { IdleStreams } from './idle-streams.ts';
 import type { caller, transactionStepSchema } from './step-schema.ts';
@@ -72,6 +78,20 @@ export type TransactionReply =
   /** `expired` is set with `transaction_ended` if a time limit ended it. */
   | (WriteRefusal & { readonly expired?: boolean });
 
+/** The open transaction, as `/queries` lists it and the log describes it. */
+export interface ListedTransaction {
+  /** For `kill`. It does not reveal the ID with which the transaction can be continued. */
+  readonly id: string;
+  readonly user: string;
+  readonly address: string;
+  readonly state: TransactionState;
+  /** Its last statement, truncated and without values. */
+  readonly text: string;
+  readonly statements: number;
+  /** The time since it got the writer. */
+  readonly ms: number;
+}
+
 type StepOf<Kind> = Extract<TransactionStep, { readonly kind: Kind }>;
 type ContinuingStep = StepOf<'inspect' | 'run' | 'commit' | 'rollback'>;
 type ReplyCallback = (reply: TransactionReply) => void;
@@ -79,6 +99,9 @@ type ReplyCallback = (reply: TransactionReply) => void;
 interface OpenTransaction {
   readonly id: string;
   readonly user: string;
+  readonly address: string;
+  /** Of the request that opened it. */
+  readonly requestId: string;
   /** The IDs of the credentials that have opened it or run statements in it. */
   readonly credentials: Set<string>;
   readonly foreignKeys: boolean | undefined;
@@ -99,6 +122,8 @@ interface OpenTransaction {
    * together, so returning to the shorter one could kill the next step at once.
    */
   long: boolean;
+  statements: number;
+  lastStatement: string;
 }
 
 const idBytes = 16;
@@ -124,6 +149,7 @@ const noSuchTransaction = refused(
   'no such transaction is open at the leader: it was ended, ran out of time, or the leader changed',
 );
 const clientRollback = refused('transaction_ended', 'its client asked for a rollback');
+const killedByOperator = refused('killed', 'a user with the permission kill ended it');
 const userChanged = refused(
   'transaction_ended',
   'its credential or the rights of its user changed',
@@ -149,14 +175,16 @@ export class LeaderTransactions {
   readonly #streams: IdleStreams;
   readonly #tokens = new BatonTokens();
   readonly #random: Pick<Random, 'bytes'>;
+  readonly #log: Pick<Logger, 'warn'>;
   #open: OpenTransaction | undefined;
   /** Why transactions ended without a commit: by user, then by id. */
   readonly #reasons = new LRUCache<string, LRUCache<string, WriteRefusal>>({
     max: usersWithReasonsMax,
   });
 
-  constructor(writes: WritePath, random: Pick<Random, 'bytes'>) {
+  constructor(writes: WritePath, random: Pick<Random, 'bytes'>, log: Pick<Logger, 'warn'>) {
     this.#writes = writes;
+    this.#log = log;
     this.#random = random;
     this.#streams = new IdleStreams(
       Math.max(transactionTotalMs, writes.settings.transactionTotalMs),
@@ -166,6 +194,18 @@ export class LeaderTransactions {
   /** How many are open: 0 or 1. */
   get size(): number {
     return this.#open === undefined ? 0 : 1;
+  }
+
+  /** The transaction that holds the writer, if any. */
+  get listed(): ListedTransaction | undefined {
+    return this.#open && describeTransaction(this.#open);
+  }
+
+  /** Rolls back the open transaction if it is listed with this ID. Returns whether it did. */
+  kill(listedId: string): boolean {
+    if (this.listed?.id !== listedId) return false;
+    this.#writes.sequencer.rollBackHeld(killedByOperator);
+    return true;
   }
 
   /**
@@ -278,7 +318,7 @@ export class LeaderTransactions {
     // With the index, a later lookup can tell "never committed" from "committed so long ago that
     // the record may be gone". See `transactionStartIndex`.
     const id = `${commitIndex.toString(36)}-${random}`;
-    const { user, credential = '', foreignKeys } = step;
+    const { user, address = '', requestId, credential = '', foreignKeys } = step;
     const onOpened = (reply: WriteReply): void => {
       if (reply.kind === 'refused') {
         done(reply);
@@ -288,6 +328,8 @@ export class LeaderTransactions {
       this.#open = {
         id,
         user,
+        address,
+        requestId,
         credentials: new Set([credential]),
         foreignKeys,
         openedMs,
@@ -298,6 +340,8 @@ export class LeaderTransactions {
         revision: 0,
         prefix: [],
         long: false,
+        statements: 0,
+        lastStatement: 'BEGIN',
       };
       this.#tokens.add(user, id);
       this.#awaitNextStep(this.#open);
@@ -325,6 +369,8 @@ export class LeaderTransactions {
     transaction.revision += 1;
     transaction.credentials.add(step.credential ?? '');
     transaction.long ||= step.long;
+    transaction.statements += step.shown?.statements ?? 0;
+    transaction.lastStatement = step.shown?.text ?? '';
     const request = this.#writes.requestOf({ ...step, long: transaction.long });
     this.#writes.sequencer.runHeld(request, (reply) => {
       const isOpen = this.#open === transaction;
@@ -412,8 +458,14 @@ export class LeaderTransactions {
 
   /** The sequencer calls it for every end but a commit, including rollbacks requested here. */
   #onLost(user: string, id: string, reason: WriteRefusal): void {
-    this.#close(reason.code === 'timeout');
-    this.resultCounts[resultLabelOf(reason)] += 1;
+    const result = resultLabelOf(reason);
+    if (this.#open !== undefined && (result === 'expired' || result === 'killed')) {
+      const { requestId } = this.#open;
+      const fields = { ...this.listed, requestId, reason: reason.message };
+      this.#log.warn(fields, `transaction ${result}`);
+    }
+    this.#close(result === 'expired');
+    this.resultCounts[result] += 1;
     const reasons = this.#reasons.get(user) ?? new LRUCache({ max: reasonsMax });
     this.#reasons.set(user, reasons.set(id, reason));
   }
@@ -421,15 +473,26 @@ export class LeaderTransactions {
   /** Forgets the open transaction, and records for how long it kept the writer idle. */
   #close(hasExpired = false): void {
     if (this.#open === undefined) return;
-    const { user, expiryTimer, phase, idleMs, idleSinceMs } = this.#open;
+    const { user, expiryTimer, phase, idleMs, idleSinceMs, lastStatement } = this.#open;
     clearTimeout(expiryTimer);
     this.#open = undefined;
     const lastPauseMs = phase === 'awaiting-step' ? performance.now() - idleSinceMs : 0;
     const totalMs = idleMs + lastPauseMs;
     const cost = { calls: 1, errors: Number(hasExpired), rows: 0, totalMs, longestMs: totalMs };
-    this.statistics.add(user, idleInTransaction, cost, totalMs);
+    const text = hasExpired ? expiredAfter(lastStatement) : idleInTransaction;
+    this.statistics.add(user, text, cost, totalMs);
   }
 }
+
+const describeTransaction = (transaction: OpenTransaction): ListedTransaction => ({
+  id: `tx-${createHash('sha256').update(transaction.id).digest('hex').slice(0, 12)}`,
+  user: transaction.user,
+  address: transaction.address,
+  state: transaction.phase === 'awaiting-step' ? 'idle in transaction' : 'in transaction',
+  text: transaction.lastStatement,
+  statements: transaction.statements,
+  ms: Math.round(performance.now() - transaction.openedMs),
+});
 
 const resultLabelOf = (reason: WriteRefusal): keyof LeaderTransactions['resultCounts'] => {
   if (reason === clientRollback) return 'rolled_back';

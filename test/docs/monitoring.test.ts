@@ -14,7 +14,7 @@ const readConfig = (path: string): string => readFileSync(join(config, path), 'u
 
 /** Metric names. A histogram is queried by the names of its series. */
 const metricNames = (expression: string): readonly string[] =>
-  (expression.match(/\bstockade_[a-z_]+\b/g) ?? []).map((name) => {
+  (expression.match(/(?<!:)\bstockade_(?!cluster\b)[a-z_]+\b/g) ?? []).map((name) => {
     const family = name.replace(/_(?:bucket|sum|count)$/, '');
     return families[family]?.type === 'histogram' ? family : name;
   });
@@ -22,7 +22,8 @@ const metricNames = (expression: string): readonly string[] =>
 interface Rules {
   readonly groups: readonly {
     readonly rules: readonly {
-      readonly alert: string;
+      /** Absent in a recording rule. */
+      readonly alert?: string;
       readonly expr: string;
       readonly labels: { readonly severity: string };
       readonly annotations: { readonly summary: string; readonly action: string };
@@ -54,18 +55,32 @@ test('every metric in an alert or panel is exported', () => {
   }
 });
 
-test('every alert has a summary, advice and a severity', () => {
-  assert.ok(rules.length > 10);
-  for (const { alert, labels, annotations } of rules) {
+test('every alert has a summary, a severity, and advice that begins with a command', () => {
+  const alerts = rules.filter(({ alert }) => alert !== undefined);
+  const reference = readConfig('../docs/reference/stockade.md');
+  assert.ok(alerts.length > 10);
+  for (const { alert, labels, annotations } of alerts) {
+    assert.match(annotations.action, /^Run `[^`]+`/, alert);
+    for (const [, command] of annotations.action.matchAll(/`stockade (\w+)/g))
+      assert.ok(reference.includes(`| \`${command}`), `${alert}: ${command}`);
     assert.match(labels.severity, /^(page|ticket)$/, alert);
     assert.ok(annotations.summary.length > 0 && annotations.action.length > 0, alert);
+  }
+});
+
+test('every series in a panel is of the chosen cluster', () => {
+  for (const expression of expressions) {
+    const selectors = expression.match(
+      /job=~"\$job", namespace=~"\$namespace", stockade_cluster=~"\$cluster"/g,
+    );
+    assert.equal(selectors?.length, metricNames(expression).length, expression);
   }
 });
 
 test('the dashboard rows are in troubleshooting order', () => {
   assert.deepEqual(
     panels.filter(({ type }) => type === 'row').map(({ title }) => title),
-    ['Health', 'Security', 'Performance', 'Cluster and resources'],
+    ['Health', 'Application', 'Security', 'Performance', 'Cluster and resources'],
   );
   const dashboardMetrics = new Set(expressions.flatMap(metricNames));
   // Every metric intended for operators appears on the dashboard.
@@ -98,8 +113,6 @@ test('the dashboard rows are in troubleshooting order', () => {
     'stockade_raft_leader_contact_seconds',
     'stockade_raft_term',
     'stockade_raft_voter',
-    'stockade_transactions_open',
-    'stockade_transactions_total',
   ]);
 });
 

@@ -103,7 +103,9 @@ export class LocalBackend implements Backend {
     this.#readers = new ReaderConnections({ dataDirectory, ...effects });
     this.#applied = this.#writer.state;
     this.#local = openLocalWrites(this.#writer, (batch) => this.#onApplied(batch));
-    this.#transactions = new LeaderTransactions(this.#local.writes, cryptoRandom);
+    this.#transactions = new LeaderTransactions(this.#local.writes, cryptoRandom, {
+      warn: () => undefined,
+    });
   }
 
   get view(): NodeView {
@@ -137,7 +139,9 @@ export class LocalBackend implements Backend {
 
   /** Leaves only what the database knows of transactions, as another leader would have. */
   forgetTransactions(): void {
-    this.#transactions = new LeaderTransactions(this.#local.writes, cryptoRandom);
+    this.#transactions = new LeaderTransactions(this.#local.writes, cryptoRandom, {
+      warn: () => undefined,
+    });
   }
 
   viewAgeMs(): number {

@@ -18,7 +18,7 @@ test('each step restarts the idle timeout, and its expiry undoes the transaction
   executeJson(writer, ['CREATE TABLE t(a UNIQUE)']);
   const { writes, close } = openLocalWrites(writer, () => undefined);
   t.after(close);
-  const transactions = new LeaderTransactions(writes, cryptoRandom);
+  const transactions = new LeaderTransactions(writes, cryptoRandom, { warn: () => undefined });
   const send = (action: TransactionAction) =>
     new Promise<TransactionReply>((resolve) => {
       transactions.transact({ ...action, user: 'ada', requestId: 'r', deadlineMs: 1000 }, resolve);
@@ -53,7 +53,9 @@ const expiringTransactions = (t: TestContext) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const { writes, close } = openLocalWrites(writerIn(t, temporaryDirectory(t)), () => undefined);
   t.after(close);
-  const transactions = new LeaderTransactions(writes, cryptoRandom);
+  const logged: unknown[][] = [];
+  const warn = (...line: unknown[]) => void logged.push(line);
+  const transactions = new LeaderTransactions(writes, cryptoRandom, { warn });
   const send = (user: string, action: TransactionAction) =>
     new Promise<TransactionReply>((resolve) => {
       transactions.transact({ ...action, user, requestId: 'r', deadlineMs: 60_000 }, resolve);
@@ -64,8 +66,30 @@ const expiringTransactions = (t: TestContext) => {
     t.mock.timers.tick(opened.idleMs);
     return opened.id;
   };
-  return { send, openAndExpire };
+  return { send, openAndExpire, transactions, logged };
 };
+
+test('an expired transaction is logged as it was listed, and a rollback is not', async (t) => {
+  const { send, transactions, logged } = expiringTransactions(t);
+  const ended = await send('ada', { kind: 'open' });
+  assert.equal(ended.kind, 'opened');
+  await send('ada', { kind: 'rollback', id: ended.id });
+
+  const { command } = requestOf(1, ["SELECT 'secret'"], { schemaIndex: 0 });
+  const shown = { statements: 1, text: 'SELECT ?' };
+  const first = { command, render: renderBits.wanted, long: false, shown };
+  const opened = await send('ada', { kind: 'open', address: '10.0.0.7', first });
+  assert.equal(opened.kind, 'opened');
+  const id = transactions.listed?.id;
+  t.mock.timers.tick(opened.idleMs);
+  assert.equal(transactions.listed, undefined);
+  const facts = { id, user: 'ada', address: '10.0.0.7', requestId: 'r', ...shown };
+  const reason = 'it was idle for 30000 ms (db.transactionIdleMs)';
+  assert.equal(logged.length, 1);
+  assert.partialDeepStrictEqual(logged[0], [{ ...facts, reason }, 'transaction expired']);
+  assert.match(JSON.stringify(logged), /"ms":\d/);
+  assert.doesNotMatch(JSON.stringify(logged), new RegExp(`secret|${opened.id}`));
+});
 
 test("DOS-41 a user learns why its transaction ended, however many another user's did", async (t) => {
   const { send, openAndExpire } = expiringTransactions(t);

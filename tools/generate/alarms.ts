@@ -10,9 +10,11 @@ interface RuleSet {
   readonly matchers: string;
   /** As YAML. */
   readonly summary: string;
+  /** An alert has only the name of its alarm. This sentence says how to see the message. */
+  readonly command: string;
 }
 
-const formatRules = ({ alert, matchers, summary }: RuleSet): readonly string[] => {
+const formatRules = ({ alert, matchers, summary, command }: RuleSet): readonly string[] => {
   const rule = (matcher: string, labels: string, { alertAfterMinutes, action }: AlarmKind) => [
     `- alert: ${alert}`,
     `  expr: stockade_alarm{${matcher}${matchers}} == 1`,
@@ -20,7 +22,7 @@ const formatRules = ({ alert, matchers, summary }: RuleSet): readonly string[] =
     `  labels: { ${labels} }`,
     '  annotations:',
     `    summary: ${summary}`,
-    `    action: ${JSON.stringify(action)}`,
+    `    action: ${JSON.stringify(`${command} ${action}`.trim())}`,
   ];
   return [
     // Without the label `alarm`, promtool would report rules of one name as duplicates.
@@ -30,11 +32,10 @@ const formatRules = ({ alert, matchers, summary }: RuleSet): readonly string[] =
         ...adviceFor(name),
       }),
     ),
-    ...rule(
-      `alarm!~"${[...alarmKinds.keys()].join('|')}"`,
-      `severity: ${unknownAlarm.severity}`,
-      unknownAlarm,
-    ),
+    ...rule(`alarm!~"${[...alarmKinds.keys()].join('|')}"`, `severity: ${unknownAlarm.severity}`, {
+      ...unknownAlarm,
+      action: '',
+    }),
   ];
 };
 
@@ -58,11 +59,13 @@ export const alarmFiles = (): readonly GeneratedFile[] => [
     alert: 'StockadeAlarm',
     matchers: '',
     summary: '"{{ $labels.instance }} has the alarm {{ $labels.alarm }}"',
+    command: 'Run `stockade status` on that node to see the message.',
   }),
   rulesFile('config/helm/stockade/templates/monitoring.yaml', 8, {
     alert: 'StockadePodAlarm',
     matchers: ', {{ $cluster }}',
     summary: '{{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}',
+    command: 'Run `stockade status` in that pod to see the message.',
   }),
   replaceIn(
     'docs/reference/alarms.md',

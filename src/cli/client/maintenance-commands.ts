@@ -104,7 +104,7 @@ const formatList = ({ queries, unanswered }: RequestList): string => {
 };
 
 const queriesCommand = clientCommand('queries')
-  .description('list the running requests of the cluster, longest-running first')
+  .description('list the running requests and the open transaction of the cluster, oldest first')
   .addOption(jsonOption)
   .addHelpText(
     'after',
@@ -118,7 +118,7 @@ const queriesCommand = clientCommand('queries')
   );
 
 const killCommand = clientCommand('kill')
-  .description('cancel a running request by its ID')
+  .description('cancel a running request, or roll back a transaction, by its ID')
   .argument('<ID>', 'as `stockade queries` shows it')
   .addHelpText('after', '\nExample: stockade kill 9f86d081884c-7d')
   .action((id, options) =>

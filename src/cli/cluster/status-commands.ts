@@ -10,6 +10,7 @@ import { CodedError } from '#errors.ts';
 import { withTimeout } from '#io/timers.ts';
 import type { AdminMember, AdminStatus } from '#ipc/admin-rpc.ts';
 import { escapeForTerminal } from '#text/escape.ts';
+import { formatBytes } from '#text/size.ts';
 import { formatTable } from '#text/table.ts';
 import type { AdminClient } from './admin-client.ts';
 import { reportedAlarms } from './reported-alarms.ts';
@@ -116,13 +117,14 @@ const formatCluster = (status: AdminStatus): string => {
 };
 
 const formatStatus = (status: AdminStatus): string => {
-  const { name, role, voter, ready, leader, appliedIndex, commitIndex, archive } = status;
+  const { name, role, voter, ready, leader, appliedIndex, commitIndex, archive, disk } = status;
   const lag = commitIndex - appliedIndex;
   const rows: readonly (readonly [string, string])[] = [
     ['node', `${name}: ${role}, ${voter ? 'votes' : 'does not vote'}, ${formatReadiness(ready)}`],
     ['leader', leader === '' ? 'none' : `${leader} in term ${status.term}`],
     ['applied', `${appliedIndex}${lag > 0 ? `, ${lag} behind` : ''}`],
     ...(archive === undefined ? [] : [['archived', formatArchive(archive)] as const]),
+    ...(disk === undefined ? [] : [['disk', formatDisk(disk)] as const]),
     ['cluster', status.cluster],
     ['version', status.version],
     ...reportedAlarms([status]).flatMap(
@@ -144,6 +146,12 @@ const formatArchive = ({
   lagSeconds === null
     ? 'unknown: the leader has not reported'
     : `${archivedIndex}, lag ${lagSeconds.toFixed(1)}s`;
+
+const formatDisk = (disk: NonNullable<AdminStatus['disk']>): string => {
+  const { freeBytes, totalBytes, refusalBytes, databaseBytes } = disk;
+  const database = databaseBytes === undefined ? '' : `; database ${formatBytes(databaseBytes)}`;
+  return `${formatBytes(freeBytes)} of ${formatBytes(totalBytes)} free, writes need ${formatBytes(refusalBytes)}${database}`;
+};
 
 const formatReadiness = (ready: boolean): string => (ready ? 'ready' : 'not ready');
 

@@ -1,7 +1,7 @@
 // What a member reports about itself for the view of the whole cluster. All of it is bounded, and
 // the sender truncates to these bounds.
 import * as Type from 'typebox';
-import { queryStates } from '#json/cluster-overview.ts';
+import { requestStates, transactionStates } from '#json/cluster-overview.ts';
 import { count } from '#json/shapes.ts';
 import { forwardKinds } from '#protocol/forward.ts';
 
@@ -29,7 +29,9 @@ export const overviewSchema = Type.Object({
       user: name,
       address: name,
       kind: Type.Enum(forwardKinds),
-      state: Type.Enum(queryStates),
+      state: Type.Enum(requestStates),
+      /** Replaces `state` for the open transaction. A member that runs 1.4 ignores it. */
+      transactionState: Type.Optional(Type.Enum(transactionStates)),
       text: message,
       statements: count(),
       ms: count(),

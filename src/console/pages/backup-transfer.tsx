@@ -11,9 +11,9 @@ import { getJson, identity, may } from '#console/api/session.ts';
 import type { Status } from '#console/api/status.ts';
 import { Button, Card, Notice, Page, Question, Spinner } from '#console/widgets/basics.tsx';
 import { Command } from '#console/widgets/command.tsx';
-import { formatBytes } from '#console/widgets/format.ts';
 import { messageOf, useLoad } from '#console/widgets/load.ts';
 import { saveFile } from '#console/widgets/save-file.ts';
+import { formatBytes } from '#text/size.ts';
 
 type Transfer =
   | { readonly kind: 'idle' }

@@ -23,10 +23,11 @@ import {
   Time,
 } from '#console/widgets/basics.tsx';
 import { Chart } from '#console/widgets/chart.tsx';
-import { formatBytes, formatCount, formatDuration, plural } from '#console/widgets/format.ts';
+import { formatCount, formatDuration, plural } from '#console/widgets/format.ts';
 import { messageOf, useLoad } from '#console/widgets/load.ts';
 import { Unanswered } from '#console/widgets/unanswered.tsx';
 import type { ClusterOverview } from '#json/cluster-overview.ts';
+import { formatBytes } from '#text/size.ts';
 
 interface Member {
   readonly id: string;
@@ -242,6 +243,7 @@ const Requests = ({ queries }: { readonly queries: readonly RunningRequest[] }) 
       (error: unknown) => setFailure(messageOf(error)),
     );
   };
+  const subject = chosen?.state.endsWith('in transaction') ? 'transaction' : 'request';
   return (
     <Card title="Running requests" note="on all members, without their values">
       <Notice>{failure}</Notice>
@@ -255,6 +257,7 @@ const Requests = ({ queries }: { readonly queries: readonly RunningRequest[] }) 
           Node: ({ node }) => node,
           User: ({ user }) => user,
           State: ({ state }) => <Badge>{state}</Badge>,
+          From: ({ address }) => address,
           Time: ({ ms }) => formatDuration(ms),
           ...(may('kill') && {
             Action: (query: RunningRequest) => (
@@ -265,12 +268,12 @@ const Requests = ({ queries }: { readonly queries: readonly RunningRequest[] }) 
       />
       {chosen && (
         <Question
-          title={`End this request of ${chosen.user}?`}
-          action="End request"
+          title={`End this ${subject} of ${chosen.user}?`}
+          action={`End ${subject}`}
           onConfirm={() => cancel(chosen.id)}
           onClose={() => setChosen(undefined)}
         >
-          <p>It stops, and its client gets an error.</p>
+          <p>Nothing of it is applied, and its client gets an error.</p>
           <Code>{chosen.text}</Code>
         </Question>
       )}

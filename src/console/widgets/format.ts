@@ -8,12 +8,6 @@ export const formatCompact = (count: number): string =>
 export const plural = (count: number, noun: string): string =>
   `${formatCount(count)} ${noun}${count === 1 ? '' : 's'}`;
 
-export const formatBytes = (bytes: number): string => {
-  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10));
-  const amount = (bytes / 1024 ** power).toLocaleString('en', { maximumFractionDigits: 1 });
-  return `${amount} ${['B', 'KiB', 'MiB', 'GiB', 'TiB'][power]}`;
-};
-
 const units = [
   ['day', 86_400_000],
   ['hour', 3_600_000],

@@ -31,7 +31,7 @@ import { firstChunkBytes, laterChunkBytes, rowBytesMax } from '#limits.ts';
 import type { AuthorizeReply, AuthorizeRequest } from '#protocol/authorization.ts';
 import type { Sql, Statement } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import { CostMeter, type StatementCost } from '#protocol/statement-cost.ts';
+import { addFailure, CostMeter, type StatementCost } from '#protocol/statement-cost.ts';
 import { isInternalName } from '#sql/statement-class.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { hashContent } from './content-hash.ts';
@@ -359,8 +359,8 @@ export class Reader {
         if (started < statements.length && isCutDue(output, rows)) yield cutAfter(output, rows);
         rest = rows.finish(render, ms / 1000);
       } catch (thrown) {
-        cost.errors += 1;
         const error = thrown instanceof ResultError ? thrown : sqlErrorFrom(thrown);
+        addFailure(cost, error?.code);
         const message = messageFrom(thrown);
         rest = rows.fail(
           render,
@@ -382,7 +382,7 @@ export class Reader {
     cost: StatementCost,
   ): BoundStatement | string {
     const fail = (message: string, asRead = true): string => {
-      cost.errors += 1;
+      addFailure(cost, 'SQLITE_ERROR');
       return formatErrorResult(render, message, asRead);
     };
     if (!this.#connection.engine.inTransaction) return fail(snapshotLostMessage);

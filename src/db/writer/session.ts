@@ -7,7 +7,7 @@ import { formatErrorResult, formatWriteResult, truncateMessage } from '#db/sqlit
 import { OutcomeChain } from '#db/storage/outcome-chain.ts';
 import type { Command } from '#protocol/command.ts';
 import type { RecordedFailure } from '#protocol/proposal.ts';
-import type { CostMeter, StatementCost } from '#protocol/statement-cost.ts';
+import { addFailure, type CostMeter, type StatementCost } from '#protocol/statement-cost.ts';
 import { isPragmaOn } from '#sql/pragmas.ts';
 import {
   affectsAuthorization,
@@ -121,7 +121,7 @@ const costOf = (
 const addOutcome = (cost: StatementCost | undefined, outcome: StatementOutcome): void => {
   if (cost === undefined) return;
   cost.rows += Math.max(outcome.rowsAffected, outcome.rowsReturned ?? 0);
-  if (outcome.code !== '') cost.errors += 1;
+  if (outcome.code !== '') addFailure(cost, outcome.code);
 };
 
 /** One entry's connection state. Every method may throw MachineError. */

@@ -14,11 +14,13 @@ import {
   defaultOptions,
   type RequestOptions,
 } from '#http/service/data-request.ts';
+import type { FailureCode } from '#http/service/statement-counts.ts';
 import { inSlices, nextSlice, sliceMs } from '#http/time-slices.ts';
 import type { Holder } from '#protocol/forward.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { bufferOf } from '#protocol/protobuf.ts';
 import type { Sliced } from '#protocol/sliced.ts';
+import { sqlFailureCodeOf } from '#protocol/statement-cost.ts';
 import { refused, type WriteRefusal } from '#protocol/write-request.ts';
 import { Failure } from './messages.ts';
 
@@ -156,7 +158,13 @@ export class DataClient {
     const message = 'The table rules of this user do not let it turn foreign keys off';
     const refusal = refused('permission_denied', message);
     this.#caller.recordDenial(refusal);
-    return failureOf(refusal);
+    return this.counted(failureOf(refusal), refusal.code);
+  }
+
+  /** Counts the failure of a statement that is not sent to the data service, and returns it. */
+  counted(failure: Failure, code: FailureCode = sqlFailureCodeOf(failure.code)): Failure {
+    this.#request.server.services.data.countFailure(code);
+    return failure;
   }
 
   /** Check it between steps and call `yieldTurn`, so that a long request does not stall others. */

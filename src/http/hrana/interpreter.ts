@@ -455,7 +455,7 @@ export class Interpreter {
   /** Parses one statement, and puts its named arguments in the order of its parameters. */
   *#bind({ sql: source, args, namedArgs }: HranaStatement): Sliced<BoundSql | Failure> {
     const sql = onlyStatementOf(yield* this.#parse(source));
-    if (sql instanceof Failure) return sql;
+    if (sql instanceof Failure) return this.#client.counted(sql, 'bad_request');
     if (namedArgs.length === 0) return { sql, args };
     const byName = new Map(namedArgs);
     const values: Value[] = [];
@@ -463,8 +463,10 @@ export class Interpreter {
       const named = name === null ? undefined : namedValue(byName, name);
       // Not `??`, which would take SQL's NULL for a missing value.
       const value = named === undefined ? args[at] : named;
-      if (value === undefined)
-        return new Failure('ARGS_INVALID', `Parameter ${at + 1} has no value`);
+      if (value === undefined) {
+        const failure = new Failure('ARGS_INVALID', `Parameter ${at + 1} has no value`);
+        return this.#client.counted(failure, 'bad_request');
+      }
       values.push(value);
     }
     return { sql, args: values };

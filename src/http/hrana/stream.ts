@@ -496,17 +496,17 @@ export class Stream {
       case 'rollback':
         return this.#rollback();
       case 'malformed':
-        return syntaxError(sql);
+        return this.#client.counted(syntaxError(sql));
       case 'setting':
         if (this.isAutocommit && sql.isOn !== undefined) return this.#setPragma(sql.name, sql.isOn);
         return holdsWriter ? this.#runStep(statement) : undefined;
       case 'savepoint':
-        if (this.isAutocommit) return bareSavepoint;
+        if (this.isAutocommit) return this.#client.counted(bareSavepoint);
         // A read-only transaction has no changes that a savepoint could undo.
         return holdsWriter ? this.#runStep(statement) : emptyOutput;
       case 'write':
         if (this.isAutocommit) return this.#write([statement], false).then(onlyOutputOf);
-        return holdsWriter ? this.#runStep(statement) : readOnlyViolation;
+        return holdsWriter ? this.#runStep(statement) : this.#client.counted(readOnlyViolation);
       case 'read':
         return holdsWriter ? this.#runStep(statement) : undefined;
       default:
@@ -526,7 +526,9 @@ export class Stream {
     this.noteAutocommit();
     if (this.closedError !== undefined) return yield this.closedError;
     if (statements.some(({ sql }) => sql.kind === 'write'))
-      return yield* isReadOnly ? [readOnlyViolation] : await this.#writeAtomically(statements);
+      return yield* isReadOnly
+        ? [this.#client.counted(readOnlyViolation)]
+        : await this.#writeAtomically(statements);
     yield emptyOutput;
     try {
       for await (const output of this.#read(statements, isReadOnly)) {
@@ -770,7 +772,8 @@ export class Stream {
   }
 
   async #begin(isReadOnly: boolean): Promise<Output> {
-    if (!this.isAutocommit) return sqlError('cannot start a transaction within a transaction');
+    if (!this.isAutocommit)
+      return this.#client.counted(sqlError('cannot start a transaction within a transaction'));
     const reply = await (isReadOnly
       ? this.#client.send({ kind: 'read-begin' }, true)
       : this.#client.send({ kind: 'transaction-open', foreignKeys: this.#foreignKeysOverride }));

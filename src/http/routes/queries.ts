@@ -36,7 +36,7 @@ export const queriesRoutes: FastifyPluginAsyncTypebox = async (app) => {
     url: '/queries',
     config: { permissions: ['status'] },
     schema: {
-      summary: 'Lists running requests, longest first.',
+      summary: 'Lists running requests and the transaction that holds the writer, longest first.',
       querystring: querySchema('cluster', 'pretty'),
       response: { 200: queryList },
     },
@@ -59,9 +59,9 @@ export const queriesRoutes: FastifyPluginAsyncTypebox = async (app) => {
       errors: ['not_found', 'not_killable', 'unreachable'],
     },
     schema: {
-      summary: 'Cancels a running request. Nothing of it is applied.',
+      summary: 'Cancels a running request or a listed transaction. Nothing of it is applied.',
       querystring: querySchema('cluster'),
-      params: Type.Object({ id: Type.String({ description: 'The id of the request.' }) }),
+      params: Type.Object({ id: Type.String({ description: 'The id in the list.' }) }),
       response: { 200: empty('The request was cancelled.') },
     },
     handler: async (request, reply) => {

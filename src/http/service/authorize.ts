@@ -53,6 +53,8 @@ export interface AuthorizedSql extends Sql {
   readonly hasPrepareError: boolean;
   /** Some text was replaced by one that is right only for this schema. */
   readonly rewritten: boolean;
+  /** The request's own option, which replaces `compat.doubleQuotedStrings`. */
+  readonly doubleQuotedStrings?: boolean | undefined;
   /** With `describe`: the result columns of the first text, or its error. */
   readonly description: readonly ResultColumn[] | string | undefined;
 }
@@ -100,7 +102,12 @@ export class RequestAuthorizer {
     return andThen(analysis, (done) => {
       const sql = applyRights(running, done, options);
       if (running.auditsReads && request.kind !== 'describe')
-        this.#readAudit?.recordStatements(running.caller, done.texts, done.results);
+        this.#readAudit?.recordStatements(
+          running.caller,
+          done.texts,
+          done.results,
+          doubleQuotedStrings,
+        );
       return sql;
     });
   }
@@ -195,7 +202,7 @@ const applyRights = (
   analysis: Analysis,
   options: AuthorizeOptions,
 ): AuthorizedSql => {
-  const sql = combineResults(analysis);
+  const sql = combineResults(analysis, options);
   if (sql.vacuum && options.prefix !== undefined) {
     const message = 'cannot VACUUM from within a transaction; commit first';
     throw new CodedError('statement_refused', message);
@@ -266,7 +273,10 @@ const isInOrder = ({ texts, statements }: Sql): boolean =>
   statements.length === texts.length && statements.every(({ text }, at) => text === at);
 
 /** @throws CodedError `statement_refused` */
-const combineResults = ({ texts, statements, schemaIndex, results }: Analysis): AuthorizedSql => {
+const combineResults = (
+  { texts, statements, schemaIndex, results }: Analysis,
+  { doubleQuotedStrings }: AuthorizeOptions,
+): AuthorizedSql => {
   const refusal = results.find((result) => result.kind === 'refused');
   if (refusal !== undefined)
     throw new CodedError('statement_refused', `${refusal.reason}; ${refusal.hint}`);
@@ -285,6 +295,7 @@ const combineResults = ({ texts, statements, schemaIndex, results }: Analysis): 
     vacuum: allowed.some(({ vacuum }) => vacuum),
     hasPrepareError: allowed.length < results.length,
     rewritten,
+    doubleQuotedStrings,
     description: first?.kind === 'error' ? first.message : allowed[0]?.columns,
   };
 };

@@ -48,6 +48,7 @@ import {
   type RunningRequests,
   type RunningSql,
 } from './running-requests.ts';
+import type { FailureCode } from './statement-counts.ts';
 import type { StatementRecorder } from './statement-recorder.ts';
 import {
   describe,
@@ -122,8 +123,13 @@ export class DataService {
       const running = this.#options.running.admit(caller, request, options);
       return this.#step(running, this.#serve(running));
     } catch (error) {
-      return this.#fail(caller, error);
+      return this.#failRequest({ caller, request, options }, error);
     }
+  }
+
+  /** Counts a statement that its protocol has refused, so that it never came to `run`. */
+  countFailure(code: FailureCode): void {
+    this.#options.recorder.counts.addFailed(code);
   }
 
   /** Authorizes texts without running them, and returns a result for each. @throws CodedError */
@@ -168,8 +174,18 @@ export class DataService {
       return { ...result, rest: { next: () => this.#step(running, next()), close } };
     } catch (error) {
       running.end();
-      return this.#fail(running.caller, error);
+      return this.#failRequest(running, error);
     }
+  }
+
+  #failRequest(
+    { caller, request, options }: Pick<RunningRequest, 'caller' | 'request' | 'options'>,
+    thrown: unknown,
+  ): Promise<never> {
+    const error = thrown instanceof CodedError ? thrown : this.#internalError(caller, thrown);
+    if (caller.isForwarded !== true && !(error instanceof Redirect))
+      this.#options.recorder.recordFailure(caller.user, request, options, error);
+    return this.#fail(caller, error);
   }
 
   async #fail(caller: Caller, thrown: unknown): Promise<never> {
@@ -188,7 +204,10 @@ export class DataService {
     const isPlain = kind === 'execute' || kind === 'query' || kind === 'request';
     if (isPlain && request.statements.length === 0) return emptyResult();
     // As in rqlite, this fails even without a leader.
-    if (isPlain && dbTimeoutMs <= expiredTimeoutMs) return emptyResult('context deadline exceeded');
+    if (isPlain && dbTimeoutMs <= expiredTimeoutMs) {
+      this.#options.recorder.counts.addFailed('timeout', request.statements.length);
+      return emptyResult('context deadline exceeded');
+    }
     this.#waitingWrites.admit(running);
     const retries: Retries = { schemaChanges: 0, leaderLostMs: undefined, retriedMs: 0 };
     for (;;) {
@@ -246,7 +265,11 @@ export class DataService {
 
   #readAt(level: Level, running: RunningSql, sql: AuthorizedSql): Awaitable<DataResult> {
     return andThen(awaitLevel(this.#options.backend, running, level), ({ error, raftIndex }) => {
-      if (error !== '') return emptyResult(error);
+      if (error !== '') {
+        const code = level === 'none' ? 'stale_read' : 'timeout';
+        this.#options.recorder.counts.addFailed(code, sql.statements.length);
+        return emptyResult(error);
+      }
       const reading = this.#reads.read(running, sql);
       return raftIndex === 0 ? reading : reading.then((result) => ({ ...result, raftIndex }));
     });

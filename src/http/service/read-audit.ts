@@ -45,11 +45,13 @@ export class ReadAudit {
    * rolled back reveals data too, and reaches no other log.
    *
    * @param results the authorizer's result for each text
+   * @param doubleQuotedStrings whether `"text"` may be a string in this request
    */
   recordStatements(
     caller: Caller,
     texts: readonly string[],
     results: readonly AuthorizationResult[],
+    doubleQuotedStrings = true,
   ): void {
     const reading = results.flatMap((result, at) =>
       result.kind === 'allowed' && (result.returnsRows || result.reads.length > 0)
@@ -58,7 +60,7 @@ export class ReadAudit {
     );
     for (const { result, text } of reading.slice(0, textsPerRequestMax)) {
       // The authorizer gives every string single quotes, except in some changes of the schema.
-      const hidesDoubleQuoted = result.access === 'schema';
+      const hidesDoubleQuoted = doubleQuotedStrings && result.access === 'schema';
       const sql = redactSql(withoutRecordedError(text), hidesDoubleQuoted, sqlCharactersMax);
       this.#record(caller, result.reads, { sql });
     }

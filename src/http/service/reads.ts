@@ -122,8 +122,10 @@ export class Reads {
     const reply = await this.#start(running, sql, transaction?.id);
     if (isRefusal(reply)) {
       this.#recorder.recordRefusal(running, sql, 'reader', reply, startedMs);
-      if (reply.code === 'timeout' && !isHrana(running.options))
+      if (reply.code === 'timeout' && !isHrana(running.options)) {
+        this.#recorder.counts.addFailed(reply.code, sql.statements.length);
         return resultOf(timeoutResults(running));
+      }
     }
     const rows = accepted(reply);
     const { snapshot, schemaIndex } = rows;

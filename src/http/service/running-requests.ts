@@ -11,6 +11,7 @@ import { payloadBytesMax, resultIdleMs } from '#limits.ts';
 import type { JobSignal } from '#protocol/backend.ts';
 import { type Holder, holderOf } from '#protocol/forward.ts';
 import { tokensOf } from '#sql/tokenizer.ts';
+import { Histogram } from '#telemetry/histogram.ts';
 import { type Caller, requireAccess } from './caller.ts';
 import {
   continuedId,
@@ -173,13 +174,21 @@ const releasesWriter = (request: DataRequest): boolean =>
 
 const nobody = new Principal('', { permissions: new Set() });
 
+/** What waits for the writer or a quorum. The many quick steps of transactions would hide that. */
+const timedKinds: ReadonlySet<DataRequest['kind']> = new Set([
+  'execute',
+  'request',
+  'transaction-open',
+  'transaction-commit',
+]);
+
 export interface RunningRequestsOptions {
   readonly backend: Pick<Backend, 'kill' | 'abandon'>;
   /** A monotonic clock, milliseconds. */
   readonly nowMs: () => number;
   /** The threshold of the slow request log; 0 disables it. */
   readonly slowMs: number;
-  /** Whether `"text"` may be a string literal. */
+  /** Whether `"text"` may be a string literal, unless a request has its own option. */
   readonly doubleQuotedStrings: boolean;
   readonly onSlow: (slow: SlowRequest) => void;
 }
@@ -192,6 +201,8 @@ export class RunningRequests {
   /** Counts of slow and of killed requests. */
   slowTotal = 0;
   killedTotal = 0;
+  /** Of the writes that reached this node's writer or its queue. */
+  readonly writeDurations = new Histogram();
 
   constructor(options: RunningRequestsOptions) {
     this.#options = options;
@@ -210,6 +221,8 @@ export class RunningRequests {
     this.#timer ??= setInterval(() => this.check(), accessCheckMs).unref();
     running.onEnd(() => {
       this.#running.take(slot);
+      if (running.state === 'proposed' && timedKinds.has(request.kind))
+        this.writeDurations.observe(running.elapsedMs / 1000);
       this.#logIfSlow(running);
     });
     return running;
@@ -292,14 +305,15 @@ export class RunningRequests {
     return all;
   }
 
-  #describe({ caller, request, elapsedMs }: RunningRequest): SlowRequest {
+  #describe({ caller, request, options, elapsedMs }: RunningRequest): SlowRequest {
+    const { doubleQuotedStrings = this.#options.doubleQuotedStrings } = options;
     const sql = 'texts' in request ? request : undefined;
     return {
       id: caller.requestId,
       user: caller.user,
       address: caller.address,
       kind: request.kind,
-      text: redactSql(sql?.texts[0] ?? '', this.#options.doubleQuotedStrings),
+      text: redactSql(sql?.texts[0] ?? '', doubleQuotedStrings),
       statements: sql?.statements.length ?? 0,
       ms: Math.round(elapsedMs),
     };
@@ -331,7 +345,7 @@ const killedMessage =
   'A user with the permission kill ended this request; check with them before you send it again';
 
 /** Longer texts are truncated. */
-const shownCharactersMax = 200;
+export const shownCharactersMax = 200;
 
 /** Only this much is scanned. Whitespace and comments in it are dropped. */
 const scannedCharactersMax = 2000;

@@ -1,24 +1,27 @@
 // Adds what readers and the writer have measured to the statement statistics. Only the API server
 // that has a statement executed records it, so a forwarded request counts once.
 import { LRUCache } from 'lru-cache';
-import type { ErrorCode } from '#errors.ts';
+import type { CodedError, ErrorCode } from '#errors.ts';
 import {
   CostMeter,
   furtherTexts,
   measuredTextsMax,
   type StatementCost,
 } from '#protocol/statement-cost.ts';
+import { tokensOf } from '#sql/tokenizer.ts';
 import {
   otherStatements,
   StatementStatistics,
   statementCharactersMax,
 } from '#telemetry/statement-statistics.ts';
 import type { AuthorizedSql } from './authorize.ts';
-import { redactSql, withoutRecordedError } from './running-requests.ts';
+import type { DataRequest, RequestOptions } from './data-request.ts';
+import { redactSql, shownCharactersMax, withoutRecordedError } from './running-requests.ts';
+import { type FailureCode, StatementCounts } from './statement-counts.ts';
 
 export type RecordedSql = Pick<
   AuthorizedSql,
-  'texts' | 'statements' | 'analyzedTexts' | 'access' | 'hasPrepareError'
+  'texts' | 'statements' | 'analyzedTexts' | 'access' | 'hasPrepareError' | 'doubleQuotedStrings'
 >;
 
 /** Where statements ran. */
@@ -63,17 +66,63 @@ const variations: readonly (readonly [RegExp, string])[] = [
 /** A slice would keep the whole request in memory. */
 const copyOf = (text: string): string => Buffer.from(text).toString();
 
+/** Which double-quoted tokens are replaced, because they may be values. */
+type HiddenQuotes = 'none' | 'all' | 'misquoted';
+
+/** Up to the first of these, a statement lists its tables and columns. */
+const startOfValues = /^(?:WHERE|VALUES|=)$/i;
+const precedesName = /^(?:\.|FROM|JOIN|BY|RETURNING)$/i;
+const followsName = /^(?:[.=<>!]+|IN|IS|LIKE)$/i;
+
+/** Replaces the double-quoted tokens that stand where a value is usual. */
+const withoutMisquotedValues = (line: string): string => {
+  const tokens = tokensOf(line);
+  const words = tokens.map(({ start, end }) => line.slice(start, end));
+  const valuesAt = words.findIndex((word) => startOfValues.test(word));
+  if (valuesAt < 0) return line;
+  const parts = words.map((word, at) => {
+    const gap = line.slice(tokens[at - 1]?.end ?? 0, tokens[at]?.start);
+    if (at < valuesAt || !word.startsWith('"')) return gap + word;
+    const isName = precedesName.test(words[at - 1] ?? '') || followsName.test(words[at + 1] ?? '');
+    return gap + (isName ? word : '?');
+  });
+  return parts.join('');
+};
+
+const redact = (text: string, hidden: HiddenQuotes): string => {
+  const line = redactSql(withoutRecordedError(text), hidden === 'all', scannedCharactersMax);
+  return hidden === 'misquoted' ? withoutMisquotedValues(line) : line;
+};
+
 /** Redacts a text, and gives the calls of one statement the same form. */
-const normalize = (text: string, hidesDoubleQuoted: boolean): string => {
+const normalize = (text: string, hidden: HiddenQuotes): string => {
   const line = variations.reduce(
     (result, [pattern, replacement]) => result.replace(pattern, replacement),
-    redactSql(withoutRecordedError(text), hidesDoubleQuoted, scannedCharactersMax),
+    redact(text, hidden),
   );
   const isLong = line.length > statementCharactersMax;
   return copyOf(isLong ? `${line.slice(0, statementCharactersMax)}…` : line);
 };
 
+/** One more character shows that the text is truncated. */
+const scannedText = (sql: RecordedSql, text: number): string =>
+  (sql.hasPrepareError ? sql.analyzedTexts : sql.texts)[text]?.slice(0, scannedCharactersMax + 1) ??
+  '';
+
+/** The costs of statements that have all failed, and share this time. */
+const failedCosts = ({ statements }: RecordedSql, totalMs: number): readonly StatementCost[] => {
+  let clockMs = 0;
+  const meter = new CostMeter(() => clockMs);
+  for (const { text } of statements) {
+    meter.start(text < measuredTextsMax ? text : furtherTexts).errors += 1;
+    clockMs += totalMs / statements.length;
+  }
+  meter.pause();
+  return meter.costs;
+};
+
 export class StatementRecorder {
+  readonly counts = new StatementCounts();
   readonly statistics = new StatementStatistics();
   readonly #doubleQuotedStrings: boolean;
   readonly #normalized = new LRUCache<string, string>({
@@ -92,31 +141,62 @@ export class StatementRecorder {
     executor: Executor,
     costs: readonly StatementCost[] = [],
   ): void {
-    // In the queries and data changes that it could prepare, the authorizer has given every string
-    // single quotes. Elsewhere, "text" may be meant as one.
-    const hidesDoubleQuoted =
-      sql.hasPrepareError || (sql.access === 'schema' && this.#doubleQuotedStrings);
-    const texts = sql.hasPrepareError ? sql.analyzedTexts : sql.texts;
-    const costliestFirst =
-      costs.length > 1 ? costs.toSorted((left, right) => right.totalMs - left.totalMs) : costs;
-    let charactersLeft = normalizedCharactersMax;
-    for (const cost of costliestFirst) {
-      // One more character shows that the text is truncated.
-      const text = texts[cost.text]?.slice(0, scannedCharactersMax + 1) ?? '';
-      let normalized = hidesDoubleQuoted ? undefined : this.#normalized.get(text);
-      if (normalized === undefined && charactersLeft > 0) {
-        charactersLeft -= Math.min(text.length, statementCharactersMax);
-        normalized = normalize(text, hidesDoubleQuoted);
-        if (!hidesDoubleQuoted) this.#normalized.set(copyOf(text), normalized);
-      }
-      const writerMs = executor === 'writer' ? cost.totalMs : 0;
-      this.statistics.add(user, normalized || otherStatements, cost, writerMs);
-    }
+    for (const cost of costs) this.counts.addRuns(cost);
+    this.#addCosts(user, sql, executor, costs);
+  }
+
+  /** The last statement of a request, truncated and without values. */
+  describeLast(sql: RecordedSql): string {
+    const text = scannedText(sql, sql.statements.at(-1)?.text ?? 0);
+    const hidden = this.#hiddenQuotesOf(sql);
+    const line = this.#cached(text, hidden) ?? this.#normalize(text, hidden);
+    return line.length > shownCharactersMax ? `${line.slice(0, shownCharactersMax)}…` : line;
   }
 
   /**
-   * Records a request that was refused, if it may have run. Which statement was running is not
-   * known, so all count as failed, and share the time.
+   * Records a request that has failed as a whole. Call it only on the node that has the client,
+   * which also sees the failures that never reach the leader.
+   */
+  recordFailure(
+    user: string,
+    request: DataRequest,
+    options: RequestOptions,
+    error: CodedError,
+  ): void {
+    const { code } = error;
+    // A ROLLBACK follows a failure that was counted, and the other steps are not statements.
+    if (!('texts' in request)) {
+      if (request.kind === 'transaction-commit') this.recordCommitFailure(error.message, code);
+      else if (request.kind === 'transaction-open' || request.kind === 'read-begin')
+        this.counts.addFailed(code);
+      return;
+    }
+    const { texts, statements } = request;
+    this.counts.addFailed(code, statements.length);
+    if (code !== 'statement_refused' && code !== 'permission_denied') return;
+    const { doubleQuotedStrings } = options;
+    // Nothing ran, so nothing else has bounded the time that a long request would take here.
+    const first = statements.slice(0, measuredTextsMax);
+    const sql: RecordedSql = {
+      texts,
+      analyzedTexts: texts,
+      statements: first,
+      access: 'read',
+      hasPrepareError: true,
+      doubleQuotedStrings,
+    };
+    this.#addCosts(user, sql, 'reader', failedCosts(sql, 0));
+  }
+
+  /** A deferred foreign key is an ordinary constraint, although the commit reports it. */
+  recordCommitFailure(message: string, code: FailureCode): void {
+    const isConstraint = message.endsWith('FOREIGN KEY constraint failed');
+    this.counts.addFailed(isConstraint ? 'SQLITE_CONSTRAINT' : code);
+  }
+
+  /**
+   * Adds a refused request to the statistics, if it may have run. Which statement was running
+   * is not known, so all count as failed, and share the time.
    *
    * @param startedMs `running.elapsedMs` when it was sent to the executor
    */
@@ -128,20 +208,56 @@ export class StatementRecorder {
     startedMs: number,
   ): void {
     if (!stoppedCodes[executor].includes(code)) return;
-    const shareMs = (running.elapsedMs - startedMs) / sql.statements.length;
-    let clockMs = 0;
-    const meter = new CostMeter(() => clockMs);
-    for (const { text } of sql.statements) {
-      meter.start(text < measuredTextsMax ? text : furtherTexts).errors += 1;
-      clockMs += shareMs;
-    }
-    meter.pause();
-    this.record(running.caller.user, sql, executor, meter.costs);
+    const costs = failedCosts(sql, running.elapsedMs - startedMs);
+    this.#addCosts(running.caller.user, sql, executor, costs);
   }
 
   /** A VACUUM does its work after its request, which has counted the call. */
   recordVacuum(user: string, totalMs: number): void {
     const cost = { calls: 0, errors: 0, rows: 0, totalMs, longestMs: totalMs };
     this.statistics.add(user, 'VACUUM', cost, totalMs);
+  }
+
+  #addCosts(
+    user: string,
+    sql: RecordedSql,
+    executor: Executor,
+    costs: readonly StatementCost[],
+  ): void {
+    const hidden = this.#hiddenQuotesOf(sql);
+    const costliestFirst =
+      costs.length > 1 ? costs.toSorted((left, right) => right.totalMs - left.totalMs) : costs;
+    let charactersLeft = normalizedCharactersMax;
+    for (const cost of costliestFirst) {
+      const text = scannedText(sql, cost.text);
+      let normalized = this.#cached(text, hidden);
+      if (normalized === undefined && charactersLeft > 0) {
+        charactersLeft -= Math.min(text.length, statementCharactersMax);
+        normalized = this.#normalize(text, hidden);
+      }
+      const writerMs = executor === 'writer' ? cost.totalMs : 0;
+      this.statistics.add(user, normalized || otherStatements, cost, writerMs);
+    }
+  }
+
+  /**
+   * In the queries and data changes that it could prepare, the authorizer has given every string
+   * single quotes. Even where "text" is a name, a statement may have failed because it was meant as
+   * a string.
+   */
+  #hiddenQuotesOf(sql: RecordedSql): HiddenQuotes {
+    const { doubleQuotedStrings = this.#doubleQuotedStrings } = sql;
+    if (sql.hasPrepareError) return doubleQuotedStrings ? 'all' : 'misquoted';
+    return sql.access === 'schema' && doubleQuotedStrings ? 'all' : 'none';
+  }
+
+  #cached(text: string, hidden: HiddenQuotes): string | undefined {
+    return hidden === 'none' ? this.#normalized.get(text) : undefined;
+  }
+
+  #normalize(text: string, hidden: HiddenQuotes): string {
+    const normalized = normalize(text, hidden);
+    if (hidden === 'none') this.#normalized.set(copyOf(text), normalized);
+    return normalized;
   }
 }

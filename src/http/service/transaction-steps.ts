@@ -145,12 +145,13 @@ const run = async (
     command: await commandOf(caller, sql, { transaction: !isHrana(options), restrictsDrop }),
     frees: sql.frees,
     render: options.render,
+    shown: { statements: sql.statements.length, text: recorder.describeLast(sql) },
     ...timeoutsOf(running, sql, running.checkAccess()),
   };
   const credential = credentialIdOf(caller);
   const action: TransactionAction =
     request.kind === 'transaction-open'
-      ? { kind: 'open', credential, foreignKeys, first: statements }
+      ? { kind: 'open', credential, address: caller.address, foreignKeys, first: statements }
       : {
           kind: 'run',
           id: continuedId(request),
@@ -209,8 +210,15 @@ const connectionOf = (
 
 const actionOf = ({ request, caller }: RunningRequest): TransactionAction => {
   const { kind } = request;
-  if (kind === 'transaction-open')
-    return { kind: 'open', credential: credentialIdOf(caller), foreignKeys: request.foreignKeys };
+  if (kind === 'transaction-open') {
+    const { foreignKeys } = request;
+    return {
+      kind: 'open',
+      credential: credentialIdOf(caller),
+      address: caller.address,
+      foreignKeys,
+    };
+  }
   if (kind === 'stream-save') return request;
   if (kind === 'stream-resume') return { kind, baton: request.baton, state: '' };
   const id = continuedId(request);

@@ -57,8 +57,13 @@ export const write = async (
     deadlineMs: proposeDeadlineMs,
   });
   if (reply.kind === 'refused') recorder.recordRefusal(running, sql, 'writer', reply, startedMs);
-  else if (reply.outcome.kind === 'results')
-    recorder.record(caller.user, sql, 'writer', reply.outcome.costs);
+  else if (reply.outcome.kind === 'results') {
+    const { costs, error } = reply.outcome;
+    recorder.record(caller.user, sql, 'writer', costs);
+    // After a failed statement, the error of the request is only its consequence.
+    if (error !== '' && !costs?.some(({ errors }) => errors > 0))
+      recorder.recordCommitFailure(error, 'SQLITE_ERROR');
+  }
   const outcome = resultOfProposal(reply);
   const result = sql.unordered ? { ...outcome, warning: unorderedLimitWarning } : outcome;
   if (!sql.vacuum) return result;

@@ -4,6 +4,7 @@
 import type { Admission } from '#cluster/join/admission.ts';
 import type { PurgeStep } from '#cluster/peers/purge-messages.ts';
 import type { Order, RenewalService } from '#cluster/renewal/renewal-messages.ts';
+import { databaseSizes } from '#db/storage/database-files.ts';
 import type {
   AdminDeny,
   AdminGrant,
@@ -16,6 +17,8 @@ import type { Channel } from '#ipc/channel.ts';
 import type { ClusterOverview } from '#json/cluster-overview.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
+import { tryMeasure } from '#server/disk/disk-monitor.ts';
+import { lowBytesOf } from '#server/disk/disk-space.ts';
 import type { NodeUsers } from '#server/node-users.ts';
 import type { Purge } from '#server/purge/purge.ts';
 import type { RaftNode } from '#server/raft-node.ts';
@@ -127,10 +130,21 @@ const describeNode = (node: RaftNode, notReadyReason: string): AdminStatus => {
     ...(archive && {
       archive: { archivedIndex: archive.archived_index, lagSeconds: archive.lag_seconds },
     }),
+    disk: describeDisk(node),
     alarms: node.alarms.active.map(({ name, message }) => `${name}: ${message}`),
     members: describeMembers(node).map((member) => ({ ...member, ...lagOf(node, member) })),
   };
 };
+
+const describeDisk = ({ disk, config, effects }: RaftNode): NonNullable<AdminStatus['disk']> => ({
+  freeBytes: disk.state.freeBytes,
+  totalBytes: disk.state.totalBytes,
+  refusalBytes: lowBytesOf(disk.state),
+  ...tryMeasure(() => {
+    const { databaseBytes, logBytes } = databaseSizes(config.node.data, effects.files);
+    return { databaseBytes: databaseBytes + logBytes };
+  }),
+});
 
 /** What this node knows without asking: its own lag and, as the leader, that of its followers. */
 const lagOf = (

@@ -14,6 +14,10 @@ const mib = 1024 * 1024;
 const lowBytesMax = 1024 * mib;
 const lowShare = 0.1;
 
+/** That threshold for a disk. The rules in config/prometheus repeat the formula. */
+export const lowBytesOf = ({ totalBytes }: FileSystemSpace): number =>
+  Math.floor(Math.min(lowBytesMax, totalBytes * lowShare));
+
 /** Below this, the node stops appending to its log. */
 const criticalBytesMax = 256 * mib;
 const criticalShare = 0.025;

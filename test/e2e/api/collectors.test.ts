@@ -172,10 +172,9 @@ const configurationText = (directory: string, influxPort: number): string => {
     key_file: join(directory, 'by-certificate.key'),
   };
   const targets = cluster.file.nodes.map(({ url }) => new URL(url).host);
-  const common = { ...job, tls_config: tls, static_configs: [{ targets }] };
+  // This also limits each scrape, and handshakes are slow on a busy machine.
+  const common = { ...job, scrape_interval: '5s', tls_config: tls, static_configs: [{ targets }] };
   return dump({
-    // This also limits each scrape, and handshakes are slow on a busy machine.
-    global: { scrape_interval: '5s' },
     remote_write: [{ url: `http://127.0.0.1:${influxPort}/api/v1/prom/write?db=stockade` }],
     scrape_configs: [
       {

@@ -217,6 +217,18 @@ test('a follower lists and cancels the requests of other members, and knows thei
   await see(page, 'No backups are scheduled');
 });
 
+test('an idle transaction is listed with its address, and can be ended', async (t) => {
+  const page = await openAsAdmin(t);
+  await openView(page, 'Cluster');
+  const { json } = await cluster.request(0, '/db/transaction', { body: '' });
+  const path = `/db/transaction/${(json as { id: string }).id}`;
+  const row = page.getByRole('row', { name: /BEGIN n\d admin idle in transaction 127\.0\.0\.1/ });
+  await row.getByRole('button').click();
+  await applyEdit(page, 'End transaction');
+  await row.waitFor({ state: 'detached' });
+  assert.match((await cluster.request(0, `${path}/commit`, { body: '' })).text, /permission kill/);
+});
+
 test('a table is paged, sorted and filtered, and shows its structure', async (t) => {
   const page = await openAsAdmin(t);
   await openTable(page, 'Album');

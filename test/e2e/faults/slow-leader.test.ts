@@ -89,7 +89,7 @@ test('a cluster replaces a leader that makes no progress', needsFileFaults, asyn
     const waitUntilQueued = (count: number) =>
       eventually(`${count} transactions wait`, async () => {
         const { text } = await cluster.request(leader.at, '/queries');
-        return (text.match(/"proposed"/g)?.length ?? 0) === count;
+        return (text.match(/"waiting"/g)?.length ?? 0) === count;
       });
     const { id } = JSON.parse((await begin(leader)).text);
     const lost = Promise.allSettled(Array.from({ length: 8 }, () => begin(followers[0])));

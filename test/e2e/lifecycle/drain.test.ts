@@ -37,7 +37,8 @@ test('planned changes of leader', async (t) => {
   const waitForRequests = (at: number, count: number) =>
     eventually('the requests are with the leader', async () => {
       return (
-        (await cluster.request(at, '/queries')).text.split(/proposed|executing/).length > count
+        (await cluster.request(at, '/queries')).text.split(/waiting|proposed|executing/).length >
+        count
       );
     });
 

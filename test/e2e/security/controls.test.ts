@@ -394,10 +394,10 @@ const sendOnSocket = async (at: number, user: TestUser, requests: readonly objec
   return (await hello) + JSON.stringify(responses);
 };
 
-/** The cells whose statement is with a reader or the writer. */
+/** The cells whose statement is with a reader or the writer, or waits for the writer. */
 const startedOf = async (cells: readonly Cell[]): Promise<readonly Cell[]> => {
   const running = [...(await runningAt(cluster, 0)), ...(await runningAt(cluster, 1))];
-  const started = running.filter(({ state }) => /reading|proposed|executing/.test(state));
+  const started = running.filter(({ state }) => /reading|waiting|proposed|executing/.test(state));
   return cells.filter(({ user }) => started.some((query) => query.user === user.entry.username));
 };
 

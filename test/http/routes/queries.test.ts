@@ -170,6 +170,24 @@ test('a wrong method on /queries/:id is 405 with Allow, and a longer path is 404
   assert.equal((await send('DELETE', '/queries/x/y', { user })).status, 404);
 });
 
+test("the slow log keeps quoted names if the request's own option makes them names", async (t) => {
+  const texts: string[] = [];
+  let now = 0;
+  const { send } = await openTestApiServer(t, {
+    apiServer: {
+      nowMs: () => ++now,
+      slowMs: 1,
+      doubleQuotedStrings: true,
+      onSlow: ({ text }) => texts.push(text),
+    },
+  });
+  const sql = 'select "name" from "sqlite_schema"';
+  const requests = [{ type: 'execute', stmt: { sql } }, { type: 'close' }];
+  await send('POST', '/v2/pipeline', { user, body: JSON.stringify({ requests }) });
+  await send('POST', '/db/query', { user, body: JSON.stringify([sql]) });
+  assert.deepEqual(texts, [sql, 'select ? from ?']);
+});
+
 test('LEAK-01 only slow requests are logged, with their values redacted', async (context) => {
   const slow: SlowRequest[] = [];
   let now = 0;

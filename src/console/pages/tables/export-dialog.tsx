@@ -5,9 +5,10 @@ import type { Table } from '#console/sql/table.ts';
 import { quoteName, toCsv, toJson } from '#console/sql/values.ts';
 import { Button, Notice, Panel, Segments, Spinner } from '#console/widgets/basics.tsx';
 import { Command } from '#console/widgets/command.tsx';
-import { formatBytes, formatCount, plural } from '#console/widgets/format.ts';
+import { formatCount, plural } from '#console/widgets/format.ts';
 import { messageOf } from '#console/widgets/load.ts';
 import { saveFile } from '#console/widgets/save-file.ts';
+import { formatBytes } from '#text/size.ts';
 
 const encoders = { CSV: toCsv, JSON: toJson };
 

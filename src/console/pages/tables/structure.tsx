@@ -4,8 +4,8 @@ import { canFollow, type ForeignKey } from '#console/sql/foreign-keys.ts';
 import type { Table } from '#console/sql/table.ts';
 import { literalOf } from '#console/sql/values.ts';
 import { Badge, Card, List } from '#console/widgets/basics.tsx';
-import { formatBytes } from '#console/widgets/format.ts';
 import { useLoad } from '#console/widgets/load.ts';
+import { formatBytes } from '#text/size.ts';
 import { linkTo } from './address.ts';
 
 const actionColumns = {

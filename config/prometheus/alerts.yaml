@@ -271,7 +271,7 @@ groups:
         labels: { severity: page, alarm: readers_failed }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Run `stockade status` on that node to see the message. The node cannot run SQL. If its program was deleted, install it again and restart."
+          action: "Run `stockade status` on that node to see the message. The node cannot run SQL. If its program was deleted, install it again and restart. If the schema needs more memory, raise the setting that the alarm names."
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="api_failed"} == 1
         for: 2m

@@ -39,6 +39,8 @@ export interface AuthorizerOptions {
   readonly origin?: Origin;
   /** Whether the cluster enforces foreign keys. */
   readonly foreignKeys?: boolean;
+  /** Runs the work that undoes the DDL of an earlier request. */
+  readonly loadSchema?: (work: () => void) => void;
 }
 
 /** Authorizes requests against one version of the schema at a time. */
@@ -48,6 +50,7 @@ export class Authorizer {
   readonly #schemaDb: SchemaDb;
   readonly #origin: Origin;
   readonly #foreignKeys: boolean;
+  readonly #loadSchema: (work: () => void) => void;
   /** State of the request being authorized. */
   #state = initialState(false, false);
   #describe = false;
@@ -59,6 +62,7 @@ export class Authorizer {
   constructor(schema: readonly SchemaObject[], options: AuthorizerOptions = {}) {
     this.#origin = options.origin ?? 'request';
     this.#foreignKeys = options.foreignKeys ?? false;
+    this.#loadSchema = options.loadSchema ?? ((work) => work());
     this.indexLiterals = indexLiteralsOf(schema);
     // In a file, an object may be older than the virtual table that reserves its name.
     this.#schemaDb = new SchemaDb(schema, { defensive: this.#origin === 'request' });
@@ -87,6 +91,7 @@ export class Authorizer {
       const next = stateAfter(state, parsed);
       if (typeof next !== 'string') state = next;
     }
+    if (!this.#schemaDb.leadsTo(state.changes)) this.#loadSchema(() => this.#schemaDb.moveTo([]));
     const error = this.#moveTo(state);
     if (error !== undefined) return texts.map(() => cannotAuthorize(error));
     return texts.map((text) => {

@@ -5,7 +5,7 @@
 //
 // No transaction is kept open, because SQLite ignores `PRAGMA foreign_keys` inside one. DDL is
 // undone by creating what it dropped or, if that is not enough, by building the database again.
-import { constants, DatabaseSync } from 'node:sqlite';
+import { constants, DatabaseSync, type StatementSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
 import { currentFunctionNames } from '#db/determinism/time-functions.ts';
 import { extendSchemaDatabase } from '#db/extensions/schema-extensions.ts';
@@ -25,6 +25,7 @@ import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
 import type { VirtualTable } from '#sql/virtual-tables.ts';
 import { computedIndexRoots } from './program-faults.ts';
 import type { SchemaChange, Settings } from './request-state.ts';
+import { type SchemaRow, SchemaRows } from './schema-rows.ts';
 
 /** An object of the schema that cannot be created, and SQLite's error. */
 export interface BrokenObject {
@@ -73,6 +74,10 @@ export class SchemaDb {
   #schema: readonly SchemaObject[];
   readonly #options: SchemaDbOptions;
   #database: DatabaseSync;
+  #rows: SchemaRows;
+  #isDefensive = false;
+  /** The queries of this class, by their text. */
+  readonly #queries = new Map<string, StatementSync>();
   #loadModulesFor: (text: string) => void = () => undefined;
   #changes: SchemaChange[] = [];
   /** The version at which the database had exactly `#schema`. */
@@ -89,6 +94,7 @@ export class SchemaDb {
     this.#schema = schema;
     this.#options = options;
     this.#database = this.#open();
+    this.#rows = new SchemaRows(this.#database, this.#withoutDefensive);
     this.#load(schema);
   }
 
@@ -105,14 +111,17 @@ export class SchemaDb {
    * any.
    */
   moveTo(changes: readonly SchemaChange[]): string | undefined {
-    if (!this.#changes.every((change, at) => isDeepStrictEqual(change, changes[at]))) {
-      this.#discardChanges();
-    }
+    if (!this.leadsTo(changes)) this.#discardChanges();
     for (const change of changes.slice(this.#changes.length)) {
       const error = this.apply(change);
       if (error !== undefined) return error;
     }
     return undefined;
+  }
+
+  /** Whether `changes` continue those that are applied already. */
+  leadsTo(changes: readonly SchemaChange[]): boolean {
+    return this.#changes.every((change, at) => isDeepStrictEqual(change, changes[at]));
   }
 
   /** Runs authorized DDL. Returns SQLite's error, if any. */
@@ -127,8 +136,14 @@ export class SchemaDb {
   execute(text: string): string | undefined {
     this.#loadModulesFor(text);
     this.#computedIndexRoots = undefined;
-    if (/\b(?:virtual|alter|drop)\b/i.test(text)) this.#clearCaches();
+    const createsOne = isSingleCreate(text);
+    if (!createsOne || !ordinaryCreateStart.test(text)) this.#clearCaches();
     try {
+      if (createsOne) {
+        this.#rows.create(text);
+        return undefined;
+      }
+      this.#rows.invalidate();
       const [parsed] = /^ALTER\b/i.test(text) ? parseText(text).statements : [];
       const change = parsed && columnChangeOf(parsed);
       if (change === undefined) this.#database.exec(text);
@@ -153,6 +168,7 @@ export class SchemaDb {
   /** Prepares a statement and passes each action that SQLite reports to `authorizer`. */
   prepare(text: string, authorizer: AuthorizerCallback): Preparation {
     this.#loadModulesFor(text);
+    if (!createStart.test(text)) this.#rows.reveal();
     this.virtualTables();
     this.#authorizer = authorizer;
     this.#refusal = undefined;
@@ -192,11 +208,13 @@ export class SchemaDb {
 
   /** All objects, including temporary ones. */
   objects(): readonly SchemaObject[] {
-    return this.#objectsIn(bothSchemas);
+    return [...objectsAmong(this.#rows.all()), ...this.temporaryObjects()];
   }
 
   temporaryObjects(): readonly SchemaObject[] {
-    return this.#objectsIn('temp.sqlite_schema');
+    return this.#query('SELECT type, name, sql FROM temp.sqlite_schema WHERE sql IS NOT NULL')
+      .all()
+      .map(({ type, name, sql }) => ({ type: String(type), name: String(name), sql: String(sql) }));
   }
 
   /** The lower-case table of the TEMP trigger with this name, if there is one. */
@@ -209,7 +227,7 @@ export class SchemaDb {
   /** By lower-case name. */
   virtualTables(): ReadonlyMap<string, VirtualTable> {
     if (this.#virtuals !== undefined) return this.#virtuals;
-    const candidates = this.#objectsIn('(SELECT * FROM main.sqlite_schema WHERE rootpage = 0)');
+    const candidates = objectsAmong(this.#rows.all().filter(({ root }) => root === 0));
     this.#virtuals = new Map(
       tablesAmong(candidates).flatMap(({ name, virtual }) =>
         virtual === undefined ? [] : [[foldCase(name), virtual] as const],
@@ -230,21 +248,19 @@ export class SchemaDb {
 
   /** The table of the main database to which a root page, its own or an index's, belongs. */
   tableAt(root: number): string {
-    return (
-      this.#queryColumn('SELECT tbl_name FROM main.sqlite_schema WHERE rootpage = ?', root)[0] ?? ''
-    );
+    return this.#rows.all().find((row) => row.root === root)?.table ?? '';
   }
 
   /** Parent tables of foreign keys that only SQLite or a virtual table writes to. */
   systemParentTables(): readonly string[] {
+    this.#rows.reveal();
     return this.#queryColumn(parentsQuery).filter(this.isSystemTable);
   }
 
   /** Root pages of the partial UNIQUE indexes whose WHERE clause computes a value. */
   computedIndexes(): ReadonlySet<number> {
-    this.#computedIndexRoots ??= computedIndexRoots(
-      this.#database.prepare(partialIndexesQuery).all(),
-    );
+    this.#rows.reveal();
+    this.#computedIndexRoots ??= computedIndexRoots(this.#query(partialIndexesQuery).all());
     return this.#computedIndexRoots;
   }
 
@@ -256,15 +272,16 @@ export class SchemaDb {
   readonly isFullText = (name: string): boolean =>
     this.virtualTables().get(name)?.module === 'fts5';
 
-  readonly isView = (name: string): boolean => this.#sqlByName(name, "type = 'view'").length > 0;
+  readonly isView = (name: string): boolean => this.#sqlByName(name, ['view']).length > 0;
 
   /** The SQL of the view and the trigger with this name. */
   readonly textsOf = (name: string): readonly string[] =>
-    this.#sqlByName(name, "type IN ('view', 'trigger')");
+    this.#sqlByName(name, ['view', 'trigger']);
 
   /** Whether no two rows of a table can be equal in all of these lower-case columns. */
   readonly isUnique = (table: string, columns: readonly string[]): boolean => {
     const given = JSON.stringify(columns);
+    this.#rows.reveal();
     try {
       return this.#database.prepare(uniqueQuery).get({ table, given }) !== undefined;
     } catch {
@@ -274,26 +291,29 @@ export class SchemaDb {
   };
 
   has(name: string): boolean {
-    return this.#sqlByName(name, '1').length > 0;
+    return this.#sqlByName(name, ['table', 'index', 'view', 'trigger']).length > 0;
   }
 
   /** Whether a temporary object hides a permanent one with this name. */
   isHidden(name: string): boolean {
-    return this.#sqlByName(name, "type <> 'trigger'").length > 1;
+    return this.#sqlByName(name, ['table', 'index', 'view']).length > 1;
   }
 
   /** The SQL of a table; empty if there is none. */
   textOfTable(name: string): string {
-    return this.#sqlByName(name, "type = 'table'")[0] ?? '';
+    return this.#sqlByName(name, ['table'])[0] ?? '';
   }
 
   /** The SQL of an index; empty if there is none. */
   textOfIndex(name: string): string {
-    return this.#sqlByName(name, "type = 'index'")[0] ?? '';
+    return this.#sqlByName(name, ['index'])[0] ?? '';
   }
 
   /** The table of an index, also of an automatic one; undefined if there is no such index. */
   tableOfIndex(name: string): string | undefined {
+    const row = this.#rows.named(name).find(({ type }) => type === 'index');
+    if (row !== undefined) return row.table;
+    this.#rows.reveal();
     // The index of a WITHOUT ROWID table's key has no row in sqlite_schema.
     const query = `SELECT t.name FROM main.sqlite_schema t, temp.pragma_index_list(t.name) i
       WHERE t.type = 'table' AND i.name = ? COLLATE NOCASE`;
@@ -321,7 +341,8 @@ export class SchemaDb {
       enableDoubleQuotedStringLiterals: doubleQuotedStrings,
       limits: { attach: 0, sqlLength: 2 * statementBytesMax, vdbeOp: instructionsMax },
     });
-    database.exec('PRAGMA temp_store = MEMORY');
+    // Each table and index takes a page.
+    database.exec('PRAGMA temp_store = MEMORY; PRAGMA page_size = 1024');
     this.#loadModulesFor = extendSchemaDatabase(database);
     // This build of SQLite lacks it.
     database.function('soundex', { varargs: true, deterministic: true }, () => null);
@@ -347,7 +368,9 @@ export class SchemaDb {
       this.objects().every(({ name, sql }) => missing.delete(sql) || name.startsWith('sqlite_'));
     if (!isPartOfSchema) {
       this.#database.close();
+      this.#queries.clear();
       this.#database = this.#open();
+      this.#rows = new SchemaRows(this.#database, this.#withoutDefensive);
     }
     this.#load(isPartOfSchema ? [...missing.values()] : this.#schema);
   }
@@ -358,15 +381,20 @@ export class SchemaDb {
     this.#clearCaches();
     const shadows = tablesAmong(this.#schema).filter(({ kind }) => kind === 'shadow');
     const shadowNames = new Set(shadows.map(({ name }) => name));
-    this.#database.enableDefensive(false);
-    for (const { type, name, sql } of inLoadOrder(missing)) {
-      if (name.startsWith('sqlite_')) continue;
-      if (type === 'table' && shadowNames.has(name) && this.has(name)) continue;
+    this.#setDefensive(false);
+    const create = ({ type, name, sql }: SchemaObject): void => {
+      if (name.startsWith('sqlite_')) return;
+      if (type === 'table' && shadowNames.has(name) && this.has(name)) return;
       const error = this.execute(sql);
       if (error !== undefined) this.broken ??= { name, error };
-    }
+    };
+    const batches = missing.length > tablesPerBatch ? batchesOf(missing, this.#schema) : [];
+    this.#rows.createInBatches(batches.map((batch) => () => batch.forEach(create)));
+    const created = new Set(batches.flat());
+    inLoadOrder(missing.filter((object) => !created.has(object))).forEach(create);
+    this.#rows.invalidate();
     this.#database.exec(sqliteTables);
-    this.#database.enableDefensive(this.#options.defensive ?? true);
+    this.#setDefensive(this.#options.defensive ?? true);
     this.#database.setAuthorizer((action, first, second, database, source) => {
       const refusal = this.#authorizer?.({ action, first, second, database, source });
       if (refusal === undefined) return constants.SQLITE_OK;
@@ -377,18 +405,30 @@ export class SchemaDb {
   }
 
   #alterColumn(change: ColumnChange): void {
-    const table = alteredTable(this.#objectsIn('main.sqlite_schema'), change);
+    const table = alteredTable(objectsAmong(this.#rows.all()), change);
+    this.#rows.invalidate();
     // Editing sqlite_schema does not change its version.
     this.#loadedVersion = undefined;
-    this.#database.enableDefensive(false);
-    try {
+    this.#withoutDefensive(() => {
       this.#database.exec(`${storeTableSql(table)}; PRAGMA writable_schema = RESET`);
       // Loading the schema must not be reported to the authorizer of the next statement.
       this.#database.exec('SELECT 1 FROM sqlite_schema');
-    } finally {
-      this.#database.enableDefensive(this.#options.defensive ?? true);
-    }
+    });
   }
+
+  #setDefensive(isOn: boolean): void {
+    this.#isDefensive = isOn;
+    this.#database.enableDefensive(isOn);
+  }
+
+  readonly #withoutDefensive = (work: () => void): void => {
+    this.#database.enableDefensive(false);
+    try {
+      work();
+    } finally {
+      this.#database.enableDefensive(this.#isDefensive);
+    }
+  };
 
   #clearCaches(): void {
     this.#computedIndexRoots = undefined;
@@ -396,23 +436,62 @@ export class SchemaDb {
     this.#virtuals = undefined;
   }
 
-  #objectsIn(source: string): readonly SchemaObject[] {
-    return this.#database
-      .prepare(`SELECT type, name, sql FROM ${source} WHERE sql IS NOT NULL`)
-      .all()
-      .map(({ type, name, sql }) => ({ type: String(type), name: String(name), sql: String(sql) }));
+  #sqlByName(name: string, types: readonly string[]): readonly string[] {
+    const temporary = this.#query(temporaryByNameQuery).all(name);
+    return [...this.#rows.named(name), ...temporary]
+      .filter(({ type }) => types.includes(String(type)))
+      .map(({ sql }) => String(sql));
   }
 
-  #sqlByName(name: string, condition: string): readonly string[] {
-    const query = `SELECT sql FROM ${bothSchemas} WHERE name = ? COLLATE NOCASE AND ${condition}`;
-    return this.#queryColumn(query, name);
+  #query(text: string): StatementSync {
+    const statement = this.#queries.get(text) ?? this.#database.prepare(text);
+    this.#queries.set(text, statement);
+    return statement;
   }
 
   #queryColumn(query: string, ...values: readonly (string | number)[]): readonly string[] {
-    const rows = this.#database.prepare(query).all(...values);
+    const rows = this.#query(query).all(...values);
     return rows.map((row) => String(Object.values(row)[0]));
   }
 }
+
+const objectsAmong = (rows: readonly SchemaRow[]): readonly SchemaObject[] =>
+  rows.flatMap(({ type, name, table, sql }) => (sql === null ? [] : { type, name, table, sql }));
+
+const tablesPerBatch = 128;
+
+/** The ordinary tables among `missing`, each with its indexes. They need nothing else. */
+const batchesOf = (
+  missing: readonly SchemaObject[],
+  schema: readonly SchemaObject[],
+): readonly (readonly SchemaObject[])[] => {
+  const byName = Map.groupBy(schema, ({ name }) => foldCase(name));
+  const ordinary = tablesAmong(schema).filter(({ kind }) => kind === 'table');
+  const ordinaryNames = new Set(ordinary.map(({ name }) => foldCase(name)));
+  // A file can have a name twice, which no batch would notice.
+  const candidates = missing.filter(
+    ({ name, sql }) => byName.get(foldCase(name))?.length === 1 && isSingleCreate(sql),
+  );
+  const indexes = Map.groupBy(
+    candidates.filter(({ type }) => type === 'index'),
+    ({ table = '' }) => foldCase(table),
+  );
+  const groups = candidates
+    .filter(({ type, name }) => type === 'table' && ordinaryNames.has(foldCase(name)))
+    .map((table) => [table, ...(indexes.get(foldCase(table.name)) ?? [])]);
+  const batches = Map.groupBy(groups, (_group, at) => Math.floor(at / tablesPerBatch));
+  return [...batches.values()].map((batch) => batch.flat());
+};
+
+const createStart = /^CREATE\s/i;
+/** These cannot make a virtual table. */
+const ordinaryCreateStart = /^CREATE\s+(?:TABLE|INDEX|UNIQUE|VIEW|TRIGGER)\b/i;
+
+const isSingleCreate = (text: string): boolean =>
+  createStart.test(text) && (!text.includes(';') || parseText(text).statements.length === 1);
+
+const temporaryByNameQuery =
+  'SELECT type, sql FROM temp.sqlite_schema WHERE name = ? COLLATE NOCASE';
 
 const bothSchemas = '(SELECT * FROM main.sqlite_schema UNION ALL SELECT * FROM temp.sqlite_schema)';
 

@@ -18,6 +18,7 @@ import { createdKind } from '#sql/schema-rules.ts';
 import type { ParsedStatement } from '#sql/statement-text.ts';
 import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 import { rowTriggerPrefix, timeTriggerPrefix, timeTriggersOf } from './stored-times.ts';
+import { changeTemporaryTriggers } from './temporary-triggers.ts';
 
 /**
  * Exclusive upper limit on rowids: 2^63 - 2^32. It rejects one random 63-bit id in two billion, and
@@ -191,8 +192,6 @@ const requiredTriggers = (engine: Engine): Map<string, string> => {
   return required;
 };
 
-const asTemporary = (text: string): string => text.replace('CREATE', 'CREATE TEMP');
-
 /** Creates missing rowid and time check triggers and `rowTriggers`, and drops obsolete ones. */
 export const syncCheckTriggers = (engine: Engine, rowTriggers: Triggers = new Map()): void =>
   setTriggers(engine, new Map([...requiredTriggers(engine), ...rowTriggers]));
@@ -204,15 +203,13 @@ const ownPrefixes = [triggerPrefix, timeTriggerPrefix, rowTriggerPrefix];
 
 const setTriggers = (engine: Engine, missing: Map<string, string>): void => {
   const present = engine.prepare(triggersSql).all(noBindings, false);
-  const changes: string[] = [];
+  const obsolete: string[] = [];
   for (const [stored, sql] of present) {
     const name = String(stored);
     if (missing.get(name) === sql) missing.delete(name);
-    else if (ownPrefixes.some((prefix) => name.startsWith(prefix)))
-      changes.push(`DROP TRIGGER temp.${quoteName(name)}`);
+    else if (ownPrefixes.some((prefix) => name.startsWith(prefix))) obsolete.push(name);
   }
-  for (const text of missing.values()) changes.push(asTemporary(text));
-  if (changes.length > 0) engine.executeWithoutDefensive(changes.join(';\n'));
+  changeTemporaryTriggers(engine, obsolete, missing);
 };
 
 /** Creates the rowid check triggers for new objects only. None may be a shadow table. */
@@ -221,7 +218,7 @@ export const addCheckTriggers = (engine: Engine, added: readonly SchemaObject[])
     if (table.type !== 'table' || !isUserTable(table.name)) continue;
     const triggers = triggersFor(engine, table);
     triggerCache.get(engine)?.set(table.name, { sql: table.sql, isShadow: false, triggers });
-    if (triggers.size > 0) engine.execute([...triggers.values()].map(asTemporary).join(';\n'));
+    changeTemporaryTriggers(engine, [], triggers);
   }
 };
 

@@ -9,6 +9,7 @@ import { hasRowids } from '#db/sqlite/schema-objects.ts';
 import { foldCase, quoteName, rowidNames } from '#sql/names.ts';
 import { argumentsOf, closingParenIndex } from '#sql/schema-rules.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from '#sql/tokenizer.ts';
+import { changeTemporaryTriggers } from './temporary-triggers.ts';
 import { pureVariantOf, timeFunctionNames } from './time-functions.ts';
 
 export const timeTriggerPrefix = '_stockade_times_';
@@ -61,9 +62,11 @@ export const timeTriggersOf = (engine: Engine): ReadonlyMap<string, string> => {
 export const dropColumnTriggers = (engine: Engine): void => {
   const query = `SELECT name FROM temp.sqlite_schema
     WHERE name GLOB '${timeTriggerPrefix}*' OR name GLOB '${rowTriggerPrefix}*'`;
-  for (const [name] of engine.prepare(query).all(noBindings, false)) {
-    engine.executeWithoutDefensive(`DROP TRIGGER temp.${quoteName(String(name))}`);
-  }
+  const names = engine
+    .prepare(query)
+    .all(noBindings, false)
+    .map(([name]) => String(name));
+  changeTemporaryTriggers(engine, names);
 };
 
 /** The quoted columns that identify a row. */

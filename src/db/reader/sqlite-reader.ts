@@ -61,6 +61,14 @@ export interface ReaderOptions {
   readonly clock: Clock;
   /** The size of the page cache; SQLite's default unless given. */
   readonly cacheKib?: number;
+  readonly schemaEvents?: SchemaEvents;
+}
+
+/** Reports work whose cost follows the size of the schema, and not the waiting request. */
+export interface SchemaEvents {
+  loadingSchema(): void;
+  /** @param objects the number of rows in sqlite_schema */
+  schemaLoaded(objects: number): void;
 }
 
 /** Maximum age of a shared read transaction. A long one would prevent a WAL reset. */
@@ -78,6 +86,8 @@ interface Snapshot {
  * preparation, and fast enough to be run twice if encoding fails.
  */
 const encodingThresholds = { runs: 3, rows: 32, msMax: 50 };
+
+const objectCountSql = 'SELECT count(*) FROM main.sqlite_schema';
 
 const writeInQueryMessage = 'attempt to change database via query operation';
 
@@ -489,7 +499,7 @@ export class Reader {
     this.#connection.begin();
     const { schemaIndex, index: appliedIndex } = this.#store.readIndexes();
     if (schemaIndex !== this.#schemaIndex) {
-      this.#invalidateSchema();
+      this.#loadSchema(() => this.#invalidateSchema());
       this.#schemaIndex = schemaIndex;
     }
     this.#snapshot = { appliedIndex, schemaIndex, sinceMs: this.#options.clock.monotonicMs() };
@@ -503,14 +513,27 @@ export class Reader {
   }
 
   #currentAuthorizer(): Authorizer {
-    this.#authorizer ??= new Authorizer([], { foreignKeys: this.enforcesForeignKeys() });
+    this.#authorizer ??= new Authorizer([], {
+      foreignKeys: this.enforcesForeignKeys(),
+      loadSchema: this.#loadSchema,
+    });
+    const authorizer = this.#authorizer;
     if (this.#authorizerSchemaIndex !== this.#schemaIndex) {
-      const objects = objectsOf(this.#connection.engine);
-      this.#authorizer.setSchema(objects.filter(({ name }) => !isInternalName(name)));
+      this.#loadSchema(() => {
+        const objects = objectsOf(this.#connection.engine);
+        authorizer.setSchema(objects.filter(({ name }) => !isInternalName(name)));
+      });
       this.#authorizerSchemaIndex = this.#schemaIndex;
     }
-    return this.#authorizer;
+    return authorizer;
   }
+
+  readonly #loadSchema = (work: () => void): void => {
+    const { schemaEvents } = this.#options;
+    schemaEvents?.loadingSchema();
+    work();
+    schemaEvents?.schemaLoaded(Number(this.#connection.engine.value(objectCountSql)));
+  };
 
   #invalidateSchema(): void {
     this.#texts.invalidatePrepared();

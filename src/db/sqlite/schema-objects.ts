@@ -10,9 +10,11 @@ export interface SchemaObject {
   readonly type: string;
   readonly name: string;
   readonly sql: string;
+  /** The table or view that it belongs to, if that is known. */
+  readonly table?: string;
 }
 
-/** An object and the table or view that it belongs to. */
+/** An object of a database. */
 export interface StoredObject extends SchemaObject {
   readonly table: string;
 }

@@ -256,7 +256,7 @@ export class StatementRunner {
   #invalidateSchema(): void {
     const engine = this.#engine;
     this.#invalidateStatements();
-    syncCheckTriggers(engine, this.rows.followSchema());
+    this.counters.preserve(() => syncCheckTriggers(engine, this.rows.followSchema()));
     // Preparing RETURNING can grow the hash table of TEMP triggers, which reorders them. Do that
     // now on every node, because only the leader runs a user's EXPLAIN.
     engine.prepare('DELETE FROM temp._stockade_counters RETURNING 1');
@@ -298,7 +298,7 @@ export class StatementRunner {
     // Before preparing, which may call a function to choose a plan.
     this.#functions.startStatement(single.number, buildsIndex || alters);
     // The triggers are recreated whether or not ALTER succeeds.
-    if (alters) dropColumnTriggers(this.#engine);
+    if (alters) this.counters.preserve(() => dropColumnTriggers(this.#engine));
     if (isSchemaEdit(parsed) || columnChangeOf(parsed) !== undefined)
       return this.#editSchema(single, parsed, render);
     let prepared: CachedStatement;
@@ -432,7 +432,7 @@ export class StatementRunner {
     if (verb === 'ALTER' && this.#hasVirtualTables) this.#engine.reloadSchema();
     if (temporary === 1) {
       // The firing order of TEMP triggers depends on when each check trigger was created.
-      dropCheckTriggers(this.#engine);
+      this.counters.preserve(() => dropCheckTriggers(this.#engine));
       this.#engine.reloadSchema();
     }
     const added =

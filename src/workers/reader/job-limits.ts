@@ -10,6 +10,12 @@ import { isInSnapshot, type PooledReader, type PoolJob } from './reader-jobs.ts'
  * schema for each DDL statement, and an INSERT of 1,000 rows compiles to 10,000 instructions.
  */
 const authorizeMs = { base: 2000, perText: 5, perDdl: 250, perKiB: 10 };
+/** The time for DDL follows the size of the schema. With more objects, the limit grows too. */
+const ordinarySchemaObjects = 2000;
+/** For loading the schema, which takes about 0.1 ms of CPU time for each object. */
+const schemaLoadLimits = { cpuMs: 60_000, stalledMs: 60_000 };
+/** For one job, a reader loads the schema into two databases, and may undo earlier DDL. */
+export const schemaLoadsMax = 3;
 /**
  * Longer SQL is not searched for DDL, because that would block the API server. Only the deadline
  * limits its CPU time.
@@ -65,11 +71,24 @@ export const timeoutOf = (
   if (job.kind === 'authorize') {
     // A limit on wall time would refuse harmless SQL whenever the machine is overloaded.
     const { cpuMs, stalledMs } = progress.measure(reader.sinceMs, now);
-    if (cpuMs > job.cpuMsMax * slowness) return slowToPrepare;
+    const schemaFactor = Math.max(1, reader.schemaObjects / ordinarySchemaObjects);
+    if (cpuMs > Math.min(job.cpuMsMax * schemaFactor, job.deadlineMs) * slowness)
+      return slowToPrepare;
     return stalledMs > job.deadlineMs ? stalled : undefined;
   }
   // A job in a snapshot cannot move away from a slow one. If its wait counted, it could be killed
   // as soon as it began, and end all snapshots of its reader.
   const spentMs = isInSnapshot(job) ? ranMs : now - job.sinceMs;
   return spentMs > job.deadlineMs ? timeLimitExceeded : undefined;
+};
+
+/** Why a reader that is loading the schema must be killed, if it must. Call it in every tick. */
+export const schemaTimeoutOf = (reader: PooledReader, now: number): string | undefined => {
+  const { slowness, progress } = reader.process;
+  const { cpuMs, stalledMs } = progress.measure(reader.sinceMs, now);
+  if (cpuMs > schemaLoadLimits.cpuMs * slowness)
+    return 'loading the schema takes too much CPU time';
+  return stalledMs > schemaLoadLimits.stalledMs
+    ? 'loading the schema makes no progress'
+    : undefined;
 };

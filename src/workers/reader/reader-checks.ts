@@ -45,5 +45,10 @@ export const readerChecks: ChildChecks<ReaderService, ReaderEvents> = {
     read: fitsSnapshot,
     readMore: fitsSnapshot,
   },
-  calls: { failed: shapeOf(text), snapshotOpen: shapeOf(count()) },
+  calls: {
+    failed: shapeOf(text),
+    snapshotOpen: shapeOf(count()),
+    loadingSchema: ignored,
+    schemaLoaded: shapeOf(count()),
+  },
 };

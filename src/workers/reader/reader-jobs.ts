@@ -72,6 +72,12 @@ export interface PooledReader {
   hasRead: boolean;
   /** The user whose snapshots it holds. */
   holder: PoolUser | undefined;
+  /** It is loading the schema, since `sinceMs`. No job is charged for that time. */
+  isLoading: boolean;
+  /** How often it has loaded the schema for the running job. */
+  loads: number;
+  /** The number of objects in the schema that it last loaded. */
+  schemaObjects: number;
 }
 
 /** Whether a job continues an open snapshot, and so can run only on the reader that has it. */

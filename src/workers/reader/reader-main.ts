@@ -5,7 +5,7 @@ import { ChangeReader } from '#db/changes/read-changes.ts';
 import { findDamagedTables } from '#db/reader/damaged-tables.ts';
 import { type ReadChunk, ReaderConnections } from '#db/reader/reader-connections.ts';
 import type { ContentHash, ReaderRows } from '#db/reader/reply-schemas.ts';
-import type { ReadRequest } from '#db/reader/sqlite-reader.ts';
+import type { ReadRequest, SchemaEvents } from '#db/reader/sqlite-reader.ts';
 import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { CodedError, toCodedError } from '#errors.ts';
 import { invariant } from '#invariant.ts';
@@ -32,6 +32,8 @@ export interface ReaderStart {
   readonly directory: string;
   /** `compat.doubleQuotedStrings`. */
   readonly doubleQuotedStrings?: boolean;
+  /** Load the schema for the authorizer at once, instead of when a job needs it. */
+  readonly loadsSchema?: boolean;
 }
 
 /** A read: statements as an encoded Command. */
@@ -54,7 +56,7 @@ export interface JobCall<Request> {
 export type JobMethod = Exclude<keyof typeof jobs, 'release'>;
 
 /** What the parent serves. */
-export interface ReaderEvents {
+export interface ReaderEvents extends SchemaEvents {
   /** A fatal SQLite error, after which the reader exits. */
   failed(reason: string): void;
   /** The read transaction of `hashContent` is open and includes all entries up to this index. */
@@ -86,14 +88,28 @@ const admits = ({ user, snapshot }: JobCall<unknown>): boolean => {
 const replyWith = (chunk: ReadChunk | undefined): ReaderRows | 'declined' =>
   chunk === undefined ? 'declined' : { ...chunk, intact: database().isIntact };
 
+/** The pool must learn of these at once, and the process is about to block. */
+const schemaEvents: SchemaEvents = {
+  loadingSchema: () => {
+    parent.loadingSchema();
+    channel.flush();
+  },
+  schemaLoaded: (objects) => {
+    parent.schemaLoaded(objects);
+    channel.flush();
+  },
+};
+
 const service = {
   /** The first call. */
   open: (start: ReaderStart): void => {
     ({ doubleQuotedStrings = false, directory } = start);
     connections = new ReaderConnections({
       dataDirectory: directory,
+      schemaEvents,
       ...systemEffects,
     });
+    if (start.loadsSchema === true) connections.free.authorize({ texts: [] });
   },
 
   /** Authorizes texts that the API server has not cached. See authorization-json.ts. */

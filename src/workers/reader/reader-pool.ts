@@ -23,7 +23,7 @@ import type { ChangesPage, ChangesRange } from '#protocol/changes.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import { decodeAuthorizations, encodeAuthorizeRequest } from './authorization-json.ts';
-import { authorizeCpuMsFor, timeoutOf } from './job-limits.ts';
+import { authorizeCpuMsFor, schemaLoadsMax, schemaTimeoutOf, timeoutOf } from './job-limits.ts';
 import { ReadSnapshots, type SnapshotLimits, snapshotEnded } from './read-snapshots.ts';
 import {
   isInSnapshot,
@@ -153,7 +153,7 @@ export class ReaderPool {
     deadlineMs: number,
   ): Promise<AuthorizeReply | BackendRefusal> {
     const texts = [...(request.prefix ?? []), ...request.texts];
-    const cpuMs = Math.min(authorizeCpuMsFor(texts), deadlineMs);
+    const cpuMs = authorizeCpuMsFor(texts);
     const encoded = encodeAuthorizeRequest(request);
     const reply = await this.#submit<string>('authorize', requester, encoded, deadlineMs, cpuMs);
     return typeof reply === 'string' ? decodeAuthorizations(reply) : reply;
@@ -204,7 +204,7 @@ export class ReaderPool {
     let hasStalled = false;
     for (const reader of this.#scheduler.readers) {
       const isStarting = this.#scheduler.starting.has(reader);
-      if (!isStarting && runningJobOf(reader)?.kind !== 'authorize') continue;
+      if (!isStarting && !reader.isLoading && runningJobOf(reader)?.kind !== 'authorize') continue;
       const { stalledMs } = reader.process.progress.measure(reader.sinceMs, this.#options.now());
       hasStalled ||= stalledMs >= stalledMsMin;
     }
@@ -466,6 +466,7 @@ export class ReaderPool {
     const now = this.#options.now();
     this.#scheduler.tick += 1;
     for (const reader of this.#scheduler.readers) {
+      if (reader.isLoading && !this.#mayGoOnLoading(reader, now)) continue;
       if (this.#scheduler.isStuck(reader)) this.#checkStuck(reader, now);
       else if (this.#scheduler.isUnused(reader, now)) this.#remove(reader);
     }
@@ -505,13 +506,69 @@ export class ReaderPool {
     if (running.place === 'waiting') this.#queues.move(running, reader);
     // A reader is stuck by the time since its oldest job was sent. A job that has only just begun
     // spent that time waiting, and its user must not be blamed for it.
-    if (now - reader.sinceMs < 2 * poolTickMs) return;
+    if (reader.isLoading || now - reader.sinceMs < 2 * poolTickMs) return;
     reader.user = running.user;
     recordRun(running.user, now - reader.sinceMs, now);
-    const { residentBytes, residentBytesMax = readerResidentBytesMax } = this.#options;
-    const isTooLarge = residentBytes(reader.process.pid) > residentBytesMax;
-    const refusal = isTooLarge ? overMemoryLimit : timeoutOf(reader, running, now);
+    const refusal = this.#isTooLarge(reader) ? overMemoryLimit : timeoutOf(reader, running, now);
     if (refusal !== undefined) this.#kill(reader, refusal);
+  }
+
+  #isTooLarge({ process }: PooledReader): boolean {
+    const { residentBytes, residentBytesMax = readerResidentBytesMax } = this.#options;
+    return residentBytes(process.pid) > residentBytesMax;
+  }
+
+  #onLoadingSchema(reader: PooledReader): void {
+    reader.loads += 1;
+    const hasReason = reader.jobs.length > 0 || reader.readySinceMs === undefined;
+    if (reader.isLoading || !hasReason || reader.loads > schemaLoadsMax) {
+      reader.process.channel.reject('a needless load of the schema');
+      return;
+    }
+    reader.isLoading = true;
+    reader.sinceMs = this.#options.now();
+  }
+
+  /** Extends the deadlines of the jobs that have waited for the schema. */
+  #onSchemaLoaded(reader: PooledReader, objects: number): void {
+    if (!reader.isLoading) {
+      reader.process.channel.reject('the end of a load that had not begun');
+      return;
+    }
+    const now = this.#options.now();
+    const queued = [...this.#queues.byUser.values()].flatMap((queue) => [...queue]);
+    for (const job of new Set([...reader.jobs, ...queued])) {
+      if (job.rights === reader.rights)
+        job.sinceMs = Math.min(now, job.sinceMs + now - reader.sinceMs);
+    }
+    reader.isLoading = false;
+    reader.sinceMs = now;
+    reader.schemaObjects = objects;
+  }
+
+  /** Enforces the limits of a reader that is loading the schema. */
+  #mayGoOnLoading(reader: PooledReader, now: number): boolean {
+    if (now - reader.sinceMs < 2 * poolTickMs) return true;
+    const reason = this.#isTooLarge(reader)
+      ? 'the schema needs more memory than db.readMemoryBytes'
+      : schemaTimeoutOf(reader, now);
+    if (reason !== undefined) this.#onFailedLoad(reader, reason);
+    return reason === undefined;
+  }
+
+  /**
+   * No statement can run without the schema, so this counts as a failed start. The next start loads
+   * the schema at once, and shows whether the failure was an accident. A job gets one more try.
+   */
+  #onFailedLoad(reader: PooledReader, reason: string): void {
+    const job = runningJobOf(reader);
+    if (job?.call.isSuspect === true) this.#queues.finish(job, refused('not_ready', reason));
+    else if (job !== undefined) job.call.isSuspect = true;
+    // Earlier jobs may have filled the memory of several readers at once.
+    const isFirstOrFresh = this.#failedStarts === undefined || reader.readySinceMs === undefined;
+    if (isFirstOrFresh) this.#onFailedStart(reader, reason);
+    else this.#remove(reader);
+    if (this.startFailure !== undefined) this.#queues.failAll(cannotStart);
   }
 
   /** Fails the waiting jobs that were cancelled or are past their deadlines. */
@@ -525,8 +582,8 @@ export class ReaderPool {
         // ended a reader meanwhile: a queue of runaway queries would then never expire.
         const hasLostReaderSince = user.lostReaderMs >= job.sinceMs;
         if (awaitsStart && !hasLostReaderSince) job.sinceMs = now;
-        if (!this.#cancelIfAborted(job) && now - job.sinceMs > job.deadlineMs)
-          this.#queues.finish(job, waitedTooLong);
+        if (this.#cancelIfAborted(job) || now - job.sinceMs <= job.deadlineMs) continue;
+        if (!this.#scheduler.awaitsSchema(job)) this.#queues.finish(job, waitedTooLong);
       }
     }
   }
@@ -534,7 +591,9 @@ export class ReaderPool {
   /** Kills a reader for the memory or the files that it holds. */
   #endReader(pid: number, refusal: BackendRefusal): void {
     const reader = this.#readerOf(pid);
-    if (reader !== undefined) this.#kill(reader, refusal, snapshotEnded(refusal.message));
+    if (reader?.isLoading === true && refusal === overBudget)
+      this.#onFailedLoad(reader, 'the schema needs more memory than node.memoryBytes leaves');
+    else if (reader !== undefined) this.#kill(reader, refusal, snapshotEnded(refusal.message));
   }
 
   /**
@@ -571,15 +630,18 @@ export class ReaderPool {
   }
 
   #start({ rights, user }: PoolJob | PooledReader): void {
-    const process = startReaderProcess(this.#options, {
+    const options = { ...this.#options, loadsSchema: this.#failedStarts !== undefined };
+    const process = startReaderProcess(options, {
       onReady: () => {
         const now = this.#options.now();
-        this.#failedStarts = undefined;
+        if (options.loadsSchema) this.#failedStarts = undefined;
         this.#checkWaiting(now);
         this.#scheduler.recordReady(reader, now);
         this.#dispatch();
       },
       onReplies: () => this.#dispatch(),
+      onLoadingSchema: () => this.#onLoadingSchema(reader),
+      onSchemaLoaded: (objects) => this.#onSchemaLoaded(reader, objects),
       onFailed: (reason) => {
         this.#onFailedStart(reader, reason);
         this.#queues.failAll(refused('storage_failed', `the database cannot be opened: ${reason}`));
@@ -608,6 +670,9 @@ export class ReaderPool {
       hasServedSeveralUsers: false,
       hasRead: false,
       holder: undefined,
+      isLoading: false,
+      loads: 0,
+      schemaObjects: 0,
     };
     this.#scheduler.add(reader);
   }

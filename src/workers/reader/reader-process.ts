@@ -36,6 +36,9 @@ export interface ReaderProcessEvents {
   readonly onReady: () => void;
   /** The replies that arrived together have been handled. */
   readonly onReplies?: () => void;
+  /** See `SchemaEvents`. */
+  readonly onLoadingSchema?: () => void;
+  readonly onSchemaLoaded?: (objects: number) => void;
   /** The reader failed to open the database. */
   readonly onFailed: (reason: string) => void;
   /**
@@ -68,7 +71,12 @@ export const startReaderProcess = (
   options: ReaderStart & { readonly tempBytesMax?: number },
   events: ReaderProcessEvents,
 ): ReaderProcess => {
-  const { directory, doubleQuotedStrings = false, tempBytesMax = readerTempBytesMax } = options;
+  const {
+    directory,
+    doubleQuotedStrings = false,
+    loadsSchema = false,
+    tempBytesMax = readerTempBytesMax,
+  } = options;
   const child = spawnChild({
     file: program,
     execArguments: ['--max-semi-space-size=4'],
@@ -90,6 +98,12 @@ export const startReaderProcess = (
     channel.close();
     report();
   };
+  let usedCpuMs: number | undefined;
+  // Only the first call counts, because loading a schema says nothing about the machine.
+  const measureSlowness = (): void => {
+    usedCpuMs ??= processCpuMs(child.pid, systemFiles) ?? 0;
+    reader.slowness = Math.max(1, usedCpuMs / startCpuMs);
+  };
   const stopWatching = watchProgress(child.pid, startLimits, () =>
     terminate(() => events.onFailed('the reader process hung while it started')),
   );
@@ -101,16 +115,21 @@ export const startReaderProcess = (
     onBatchEnd: () => events.onReplies?.(),
     onClose: () => terminate(() => events.onExit(reason, crashOf(child))),
   });
-  channel.serve<Pick<ReaderEvents, 'failed'>>({
+  channel.serve<Omit<ReaderEvents, 'snapshotOpen'>>({
+    loadingSchema: () => {
+      measureSlowness();
+      events.onLoadingSchema?.();
+    },
+    schemaLoaded: (objects) => events.onSchemaLoaded?.(objects),
     failed: (failure) => {
       reason = failure;
     },
   });
   const calls = channel.remote<ReaderService>();
-  calls.open({ directory, doubleQuotedStrings }).then(
+  calls.open({ directory, doubleQuotedStrings, loadsSchema }).then(
     () => {
       stopWatching();
-      reader.slowness = Math.max(1, (processCpuMs(child.pid, systemFiles) ?? 0) / startCpuMs);
+      measureSlowness();
       if (!hasExited) events.onReady();
     },
     (error: unknown) => terminate(() => events.onFailed(messageOf(error))),

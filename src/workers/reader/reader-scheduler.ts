@@ -93,6 +93,7 @@ export class ReaderScheduler {
   recordReady(reader: PooledReader, now: number): void {
     this.starting.delete(reader);
     reader.readySinceMs = now;
+    reader.loads = 0;
     reader.sinceMs = now;
   }
 
@@ -110,6 +111,7 @@ export class ReaderScheduler {
   recordReply(reader: PooledReader, now: number): void {
     reader.jobs.shift();
     reader.sentTicks.shift();
+    reader.loads = 0;
     // Remove an average job's part. The user's `expectedMs` may have changed since the job was
     // sent, so subtracting that would not bring the backlog back to 0.
     reader.backlogMs *= reader.jobs.length / (reader.jobs.length + 1);
@@ -184,6 +186,11 @@ export class ReaderScheduler {
     const mayStart = this.starting.size > 0 || !this.isAtLimit(job);
     const isBlocked = this.#candidatesFor(job, now).every(isUnusable);
     return isBlocked && mayStart && this.#mayOccupyAnother(job);
+  }
+
+  /** Whether a reader that could take a job is loading the schema. */
+  awaitsSchema(job: PoolJob): boolean {
+    return this.#readersWith(job).some(({ isLoading }) => isLoading);
   }
 
   /** Whether a reader has been idle for long enough to exit. */

@@ -396,6 +396,44 @@ test('SQL that takes too much CPU time to prepare is stopped, and told so', asyn
   });
 });
 
+/** It takes a reader about a second to load. */
+const wideSchema = Array.from({ length: 400 }, (_, table) => {
+  const columns = Array.from({ length: 200 }, (_, at) => `c${at} CHECK (c${at} + 1 > 2 * 3)`);
+  return `CREATE TABLE t${table}(${columns.join()})`;
+});
+
+test('loading the schema is charged to no statement, and a reader that cannot load it has failed', async (t) => {
+  let [skippedMs, residentBytes] = [0, 0];
+  // At first the clock is slow, so that only CPU time can exceed the limit.
+  const now = (): number => {
+    if (residentBytes > 0) skippedMs += 10;
+    return performance.now() / 10 + skippedMs;
+  };
+  const pool = openPool(t, 1, now, wideSchema, 128, () => residentBytes);
+  const authorize = async (user: string, deadlineMs = timeoutMs): Promise<string> => {
+    const reply = await pool.authorize(
+      { user, requestId: 'r' },
+      { texts: ['SELECT 1'] },
+      deadlineMs,
+    );
+    return 'code' in reply ? reply.code : 'authorized';
+  };
+  assert.deepEqual(await Promise.all([authorize('ada', 150), authorize('ada', 150)]), [
+    'authorized',
+    'authorized',
+  ]);
+  assert.equal(pool.killed, 0);
+
+  residentBytes = 2 ** 40;
+  assert.equal(await authorize('bob'), 'not_ready');
+  assert.match(pool.startFailure ?? '', /schema needs more memory than db.readMemoryBytes/);
+  // A node that is not ready gets no requests, so the pool has to try again by itself.
+  residentBytes = 0;
+  skippedMs += 10_000;
+  await eventually('a reader loads the schema', async () => pool.startFailure === undefined);
+  assert.equal(await authorize('bob'), 'authorized');
+});
+
 test('READ-06 rights are equal only with the same permissions and table rules', () => {
   const rightsOf = (name: string, read?: readonly string[], ...more: readonly 'execute'[]) => {
     const permissions = new Set(['query', ...more] as const);

@@ -118,7 +118,7 @@ spec:
           labels: { severity: page, alarm: readers_failed }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Run `stockade status` in that pod to see the message. The node cannot run SQL. If its program was deleted, install it again and restart."
+            action: "Run `stockade status` in that pod to see the message. The node cannot run SQL. If its program was deleted, install it again and restart. If the schema needs more memory, raise the setting that the alarm names."
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="api_failed", {{ $cluster }}} == 1
           for: 2m

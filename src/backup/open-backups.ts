@@ -35,7 +35,7 @@ export interface BackupsOptions
   readonly origin: () => ArchiveOrigin | undefined;
   /** Whether this node is a voter, and not the leader. */
   readonly isFollower: () => boolean;
-  readonly feed: Pick<ApplyFeed, 'on' | 'settledIndex'>;
+  readonly feed: Pick<ApplyFeed, 'on' | 'settledIndex' | 'clusterClock'>;
   /** Has the store file, and the CA that it names. */
   readonly storeFile: FileReader;
   readonly effects: NodeEffects;
@@ -52,6 +52,7 @@ export const openBackups = ({
 }: BackupsOptions) => {
   const { store: path, interval, compress, vacuum, readBack, keep, keepFor } = config.backup.auto;
   if (path === undefined || interval === undefined) return undefined;
+  const { intervalMax: intervalMaxMs } = config.backup.auto;
   // A follower learns its origin from the log, before it can lead.
   const archiveIdentity = (): ArchiveIdentity => {
     const { cluster = identity.cluster, predecessor } = origin() ?? {};
@@ -71,6 +72,7 @@ export const openBackups = ({
     readBack,
     keep: { count: keep, periodMs: keepFor },
     intervalMs: interval,
+    intervalMaxMs,
   };
   const watch = new StoreWatch({ ...context, archiver, keepForMs: keepFor });
   const scheduled = new ScheduledBackups({ ...context, task, archiver, watch });
@@ -78,7 +80,14 @@ export const openBackups = ({
   const drills =
     intervalMs === undefined
       ? undefined
-      : new Drills({ ...context, dataDirectory: config.node.data, intervalMs, archiver, watch });
+      : new Drills({
+          ...context,
+          dataDirectory: config.node.data,
+          intervalMs,
+          intervalMaxMs,
+          archiver,
+          watch,
+        });
   const sharing = new SharedStore({
     ...context,
     leader: () => node.raft.softState.leader,

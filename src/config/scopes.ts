@@ -93,6 +93,7 @@ const scopes: Scopes<typeof sections> = {
       // The path is the node's. What the file says belongs to the cluster.
       store: 'node',
       interval: 'cluster',
+      intervalMax: 'cluster',
       compress: 'cluster',
       vacuum: 'cluster',
       readBack: 'cluster',

@@ -464,6 +464,11 @@ export const sections = {
         [1000, yearMs],
         'Interval between backups, for example 30m or 24h. Skipped if nothing has changed.',
       ),
+      intervalMax: duration(
+        'off',
+        [1000, 100 * yearMs],
+        'Lets a backup wait up to this long, while replaying the writes since the last one would be faster than that backup was. Drills then restore only new backups, or once in this period. `off` takes a backup at each `interval`.',
+      ),
       compress: flag(true, 'Store backups as gzip files.'),
       vacuum: flag(false, 'Omit free pages. Backups are smaller but take longer.'),
       readBack: flag(

@@ -59,7 +59,8 @@ const table = {
   readers_failed: {
     severity: 'page',
     alertAfterMinutes: 1,
-    action: 'The node cannot run SQL. If its program was deleted, install it again and restart. If the schema needs more memory, raise the setting that the alarm names.',
+    action:
+      'The node cannot run SQL. If its program was deleted, install it again and restart. If the schema needs more memory, raise the setting that the alarm names.',
   },
   api_failed: {
     severity: 'page',

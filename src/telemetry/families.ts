@@ -122,7 +122,7 @@ export const families: Readonly<Record<string, Family>> = {
   ),
   stockade_backup_drill_last_duration_seconds: gauge('Duration of that drill.'),
   stockade_backup_drill_restored: gauge(
-    '1 if that drill restored the database; 0 if it had no key and compared only checksums.',
+    '1 if drills restore the database; 0 if they have no key and compare only checksums.',
   ),
 
   stockade_maintenance_last_timestamp_seconds: gauge(

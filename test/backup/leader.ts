@@ -57,6 +57,7 @@ export const startLeader = async (t: TestContext, settings: Readonly<Record<stri
     get settledIndex(): number {
       return database.index;
     },
+    clusterClock: database.clusterClock,
     // The events announce loads, and there are none.
     on: () => undefined as never,
   };

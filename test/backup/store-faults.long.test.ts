@@ -149,6 +149,23 @@ test('an object that can never be read is reported, and backups go on', async (t
   });
 });
 
+test('with intervalMax, a few writes cause neither a backup nor another restore', async (t) => {
+  const { database, status, until, insert } = await startLeader(t, {
+    'backup.auto.interval': '1s',
+    'backup.auto.intervalMax': '1h',
+    'backup.auto.drillInterval': '1s',
+  });
+  const lastDrill = () => status().backups.drill?.last_success ?? undefined;
+  await until('a drill succeeds', () => lastDrill() !== undefined);
+  const restoredAt = lastDrill()?.at;
+  database.advanceClock(1000);
+  await insert();
+  await until('a backup is deferred', () => status().backups.runs.deferred > 0);
+  await until('another drill succeeds', () => lastDrill()?.at !== restoredAt);
+  assert.deepEqual([lastDrill()?.checked, lastDrill()?.restored_at], ['restore', restoredAt]);
+  assert.equal(status().backups.runs.stored, 1);
+});
+
 test('with drills, the leader notices', async (t) => {
   const leader = await startLeader(t, { 'backup.auto.drillInterval': '1s' });
   const { server, status, until, untilHealthy, untilRaised, insert } = leader;

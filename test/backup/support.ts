@@ -6,6 +6,7 @@ import type { TestContext } from 'node:test';
 import { type ArchiveSource, SegmentWriter } from '#backup/archive/segments.ts';
 import { restoreDatabase } from '#backup/restore/replay.ts';
 import { planRestore, type RestoreTarget } from '#backup/restore/target.ts';
+import { ReplayEstimate } from '#backup/scheduled/replay-estimate.ts';
 import { type BackupProgress, type BackupTask, takeBackup } from '#backup/scheduled/take-backup.ts';
 import { SqliteJob, type StartSqliteJob } from '#backup/sqlite/sqlite-job.ts';
 import { createSqliteService } from '#backup/sqlite/sqlite-service.ts';
@@ -21,6 +22,7 @@ import { CodedError } from '#errors.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import { type Entry, logIndex, term } from '#raft/types.ts';
+import { ClusterClock } from '#replication/cluster-clock.ts';
 import { writerWithEverything } from '#test/db/backup/support.ts';
 import {
   type CleanupScope,
@@ -93,14 +95,27 @@ export class ArchivedDatabase {
     ...effects.clock,
     wallMs: () => this.#nowMs + this.#errorMs,
     monotonicMs: () => this.#nowMs,
+    cpuMs: () => (this.#cpuMs += this.writeCpuMs),
   };
   /** Entries that `archive` has not stored yet. */
   readonly pending: Entry[] = [];
+  /** All entries since the data was created. */
+  readonly log: Entry[] = [];
+  readonly clusterClock: ClusterClock;
   /** The results of the last write, as JSON text. */
   lastResults = '';
+  /** The CPU time that the writer measures for a write. */
+  writeCpuMs = 0;
+  #cpuMs = 0;
   readonly #t: TestContext;
   readonly #writer: Writer;
   readonly #segments: SegmentWriter;
+  readonly #replay = new ReplayEstimate({
+    read: async (from) => {
+      const at = this.log.findIndex(({ index }) => index === from);
+      return at < 0 ? [] : this.log.slice(at, at + 10);
+    },
+  });
   #nowMs = Date.UTC(2030, 0, 1);
   #errorMs = 0;
 
@@ -114,6 +129,7 @@ export class ArchivedDatabase {
     writeFileSync(this.storeFile, settings, { mode: 0o600 });
     this.store = openDirectoryStore(this.storePath, systemFiles);
     this.#writer = writerWithEverything(t, this.directory, { clock: this.clock }, statements);
+    this.clusterClock = new ClusterClock(this.clock.monotonicMs, this.#writer.state.clusterTimeMs);
     this.#segments = new SegmentWriter(this.store, undefined, this.clock);
   }
 
@@ -154,8 +170,18 @@ export class ArchivedDatabase {
     assert.ok(result?.kind === 'executed', JSON.stringify(result));
     this.#writer.commit();
     this.lastResults = result.outcome === undefined ? '' : resultsText(result.outcome);
-    this.pending.push({ index, term: term(1), kind: 'command', data: dataOf(result) });
+    const entry = { index, term: term(1), kind: 'command', data: dataOf(result) } as const;
+    this.pending.push(entry);
+    this.log.push(entry);
     return index;
+  }
+
+  addBarrier(): void {
+    const index = logIndex(this.index + 1);
+    const entry = { index, term: term(1), kind: 'barrier', data: Buffer.alloc(0) } as const;
+    this.#writer.apply([{ ...entry, render: 0 }]);
+    this.pending.push(entry);
+    this.log.push(entry);
   }
 
   /** Stores entries, by default the pending ones, as one segment. Returns its path. */
@@ -184,7 +210,14 @@ export class ArchivedDatabase {
       ...overrides,
     };
     const isCommitted = async ({ index }: { index: number }) => index <= this.index;
-    const all = { ...effects, clock: this.clock, startSqlite, isCommitted };
+    const all = {
+      ...effects,
+      clock: this.clock,
+      startSqlite,
+      isCommitted,
+      clusterTimeMs: async () => this.clusterClock.nowMs(),
+      replayMsAfter: (index: number) => this.#replay.between(index, this.index),
+    };
     return takeBackup(task, store, all, onProgress);
   }
 

@@ -110,10 +110,11 @@ test('retention keeps what its period needs, the newest backups and other object
   assert.equal(restored.index, days.at(-4)?.index);
 
   const catalog = await readCatalog(store, cluster);
-  const expired = await expiredObjects(store, catalog, { count: 1, periodMs: 1 }, 9e12);
+  const farFuture = { wallMs: 9e12, clusterTimeMs: 9e12 };
+  const expired = await expiredObjects(store, catalog, { count: 1, periodMs: 1 }, farFuture);
   assert.ok(!expired.includes(days.at(-1)?.name ?? ''), 'the newest is kept at any age');
   assert.deepEqual(
-    await expiredObjects(store, catalog, { count: 1, periodMs: undefined }, 9e12),
+    await expiredObjects(store, catalog, { count: 1, periodMs: undefined }, farFuture),
     [],
   );
 });

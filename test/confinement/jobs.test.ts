@@ -216,7 +216,7 @@ test('BAK-09 a bug in SQLite gives a job only its input and output', needsCompil
         const { result } = await withTransfer(
           '#backup/scheduled/scheduled-main.ts',
           ({ calls, channel }: Job<ScheduledService>) => {
-            channel.serve({ isCommitted: () => true });
+            channel.serve({ isCommitted: () => true, clusterTimeMs: () => 0 });
             return calls.take({ task, store: empty });
           },
         );

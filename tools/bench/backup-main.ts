@@ -50,7 +50,12 @@ const createDatabase = (rows: number): string => {
 const backUpWith = (programs: string) => async (): Promise<void> => {
   const program = pathToFileURL(join(programs, 'src/backup/scheduled/scheduled-main.js'));
   const job = startJob<ScheduledService>(program, 'stockade-scheduled-backup');
-  job.channel.serve<ScheduledEvents>({ isCommitted: async () => true, progress: () => undefined });
+  job.channel.serve<ScheduledEvents>({
+    clusterTimeMs: () => 0,
+    replayMsAfter: async () => undefined,
+    isCommitted: async () => true,
+    progress: () => undefined,
+  });
   const task = {
     directory: dataDirectory,
     cluster: '01234567',

@@ -29,6 +29,8 @@ const repairsMax = 2;
 export interface DrillsOptions extends BackupContext {
   readonly dataDirectory: string;
   readonly intervalMs: number;
+  /** Without a new backup, a drill restores only this often. Undefined: each one does. */
+  readonly intervalMaxMs: number | undefined;
   readonly archiver: Archiver;
   readonly watch: StoreWatch;
 }
@@ -65,7 +67,12 @@ export class Drills {
       last_success:
         drill === undefined
           ? null
-          : { at: formatTime(drill.atMs), seconds: drill.tookMs / 1000, checked: drill.checked },
+          : {
+              at: formatTime(drill.atMs),
+              seconds: drill.tookMs / 1000,
+              checked: drill.checked,
+              restored_at: formatTime(drill.restore?.atMs ?? drill.atMs),
+            },
       last_failure: this.#task.lastFailure,
     };
   }
@@ -93,7 +100,9 @@ export class Drills {
     const { archiver, watch, intervalMs, alarms, clock, log } = this.#options;
     // After a restart, the rotation continues about where it was.
     const round = archiver.findings.drill?.nextRound ?? Math.floor(clock.wallMs() / intervalMs);
-    const { checked, corrupt, fault } = await this.#drill(round, signal);
+    const last = archiver.findings.drill;
+    const result = await this.#drill(round, signal);
+    const { corrupt, fault, restore } = result;
     if (corrupt.length > 0 || this.#knownCorrupt().length > 0) watch.setCorrupt(corrupt);
     if (fault !== undefined) {
       const mayRepair = this.#task.consecutiveFailures < repairsMax;
@@ -102,14 +111,23 @@ export class Drills {
     }
     const tookMs = Math.round(clock.monotonicMs() - this.#task.startMs);
     const atMs = Math.floor(clock.wallMs());
-    archiver.findings.drill = { atMs, tookMs, checked, nextRound: round + 1 };
+    const isSkipped = last?.restore !== undefined && last.restore.atMs === restore?.atMs;
+    // Only a restore finds out whether the node has a key.
+    const { checked } = isSkipped ? last : result;
+    archiver.findings.drill = {
+      atMs,
+      tookMs,
+      checked,
+      nextRound: round + 1,
+      ...(restore && { restore: isSkipped ? restore : { ...restore, atMs } }),
+    };
     alarms.clear('drill_failed');
-    log.info({ checked, tookMs }, 'restore drill succeeded');
+    log.info({ checked: isSkipped ? 'checksums' : checked, tookMs }, 'restore drill succeeded');
     return 0;
   }
 
   async #drill(round: number, signal: AbortSignal): Promise<DrillResult> {
-    const { archiver, identity, files, log } = this.#options;
+    const { archiver, identity, intervalMaxMs, files, log } = this.#options;
     const store = this.#options.store();
     const directory = newBackupPath(this.#options);
     const job = startJob<DrillService>(
@@ -124,7 +142,11 @@ export class Drills {
     job.exited
       .then(() => removeAll(directory, files))
       .catch((error: unknown) => log.warn({ err: error }, 'the files of a drill remain'));
-    const task = { cluster: identity().cluster, round, corrupt: this.#knownCorrupt() };
+    // After a failure, only a restore shows that its cause is gone.
+    const lastRestore =
+      this.#task.consecutiveFailures > 0 ? undefined : archiver.findings.drill?.restore;
+    const corrupt = this.#knownCorrupt();
+    const task = { cluster: identity().cluster, round, corrupt, lastRestore, intervalMaxMs };
     return job.calls.drill({ task, store, directory }).finally(job.release);
   }
 

@@ -16,6 +16,7 @@ import {
   shortClusterId,
 } from '#backup/store/object-names.ts';
 import { CodedError, describeFailure, type ErrorCode } from '#errors.ts';
+import { timeUntilDueMs } from '#io/clock.ts';
 import { toJobError } from '#ipc/job.ts';
 
 /** This many consecutive drills check every object. */
@@ -29,6 +30,15 @@ export interface DrillTask {
   readonly round: number;
   /** The objects that were corrupt before. They are checked again, and not replayed. */
   readonly corrupt: readonly string[];
+  /** Until this is `intervalMaxMs` old, only a new backup is a reason to restore again. */
+  readonly lastRestore?: DrillRestore | undefined;
+  readonly intervalMaxMs?: number | undefined;
+}
+
+/** When a drill restored, in milliseconds since the Unix epoch, and the newest backup then. */
+interface DrillRestore {
+  readonly atMs: number;
+  readonly backup: string;
 }
 
 export interface DrillOptions extends ReplayOptions {
@@ -41,6 +51,8 @@ export interface DrillOptions extends ReplayOptions {
 export interface DrillResult {
   /** `checksums`: the objects are encrypted, and there is no key to replay them with. */
   readonly checked: 'restore' | 'checksums';
+  /** With `intervalMaxMs`: the `lastRestore` for the next drill. */
+  readonly restore?: DrillRestore;
   /** All objects that are known to be corrupt. */
   readonly corrupt: readonly Damage[];
   /** Absent if the drill succeeded. `corrupt` stands for a corrupt object that was not known. */
@@ -64,6 +76,7 @@ class Drill {
   readonly #corrupt = new Map<string, Damage>();
   readonly #compared = new Set<string>();
   #checked: DrillResult['checked'] = 'restore';
+  #restore: DrillRestore | undefined;
 
   constructor(task: DrillTask, options: DrillOptions) {
     this.#task = task;
@@ -80,7 +93,11 @@ class Drill {
     );
     const error = (await this.#verifyNewest()) ?? (await this.#probe());
     const corrupt = [...this.#corrupt.values()];
-    const result = { checked: this.#checked, corrupt };
+    const result = {
+      checked: this.#checked,
+      ...(this.#restore && { restore: this.#restore }),
+      corrupt,
+    };
     const found = corrupt.findLast(({ name }) => !known.includes(name));
     if (found) return { ...result, fault: { code: 'corrupt', message: `${found.message}.` } };
     if (error) return { ...result, fault: { code: error.code, message: describeFailure(error) } };
@@ -99,11 +116,32 @@ class Drill {
     const wrongChoice = await this.#requireOwnHistory(catalog).catch(toJobError);
     if (wrongChoice instanceof CodedError) return wrongChoice;
     const stages = stagesOf(catalog).slice(-2);
+    const { lastRestore, intervalMaxMs } = this.#task;
+    const backup = stages.at(-1)?.backup.name ?? '';
+    const isSkipped = this.#maySkipRestore(backup);
+    const atMs = Math.floor(this.#options.effects.clock.wallMs());
+    if (intervalMaxMs !== undefined) this.#restore = isSkipped ? lastRestore : { atMs, backup };
+    const results = isSkipped
+      ? verifyStages(stages.slice(-1), list, (stage) => this.#compareSegments(stage))
+      : verifyStages(stages, list, (stage) => this.#verify(stage));
     let error: CodedError | undefined;
-    for await (const result of verifyStages(stages, list, (stage) => this.#verify(stage))) {
+    for await (const result of results) {
       if (result instanceof CodedError) error = result;
     }
     return error;
+  }
+
+  #maySkipRestore(newestBackup: string): boolean {
+    const { lastRestore, intervalMaxMs } = this.#task;
+    if (lastRestore?.backup !== newestBackup || intervalMaxMs === undefined) return false;
+    const nowMs = this.#options.effects.clock.wallMs();
+    return timeUntilDueMs(lastRestore.atMs, intervalMaxMs, nowMs) > 0;
+  }
+
+  /** The newest state depends on all of these, and they are smaller than a backup. */
+  async #compareSegments(stage: Stage): Promise<Stage> {
+    await this.#compareChecksums(objectsOf(stage).filter((object) => object !== stage.backup));
+    return stage;
   }
 
   /** The replay then compares the entries with the digest in the segment's name. */

@@ -3,6 +3,7 @@ import type { BackupStore } from '#backup/store/backup-store.ts';
 import {
   type Catalog,
   expiredObjects,
+  type Now,
   ofClusters,
   type Retention,
   unfinishedMsMax,
@@ -26,14 +27,15 @@ export const expiredInLineage = async (
   all: Catalog,
   id: string,
   { keep, intervalMs }: { readonly keep: Retention; readonly intervalMs: number },
-  nowMs: number,
+  now: Now,
 ): Promise<readonly string[]> => {
+  const nowMs = now.wallMs;
   const lineage = lineageOf(all.clusters, id);
   const first = all.backups.find(({ cluster }) => cluster === id);
   const isUndisputed =
     first !== undefined && nowMs - first.createdMs > 2 * intervalMs + disputeMarginMs;
   if (lineage.length > 1 && !isUndisputed) return [];
-  const expired = await expiredObjects(store, ofClusters(all, lineage), keep, nowMs, lineage);
+  const expired = await expiredObjects(store, ofClusters(all, lineage), keep, now, lineage);
   // A record links its cluster to the older ones, so it outlives their objects and its own.
   const oldestKept = lineage.findIndex((one) => one === id || contentOf(all, one).length > 0);
   const abandoned = all.clusters

@@ -10,11 +10,13 @@ import { processEnvironment } from '#config/process-environment.ts';
 import { timeUntilDueMs } from '#io/clock.ts';
 import type { Backoff } from '#io/timers.ts';
 import { startJob } from '#ipc/job.ts';
+import type { DurableLog } from '#log/durable-log.ts';
 import type { Raft } from '#raft/raft.ts';
 import { logIndex } from '#raft/types.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
 import type { LeaderTask } from '#replication/leader-tasks.ts';
 import { type Sample, samplesOf } from '#telemetry/exposition.ts';
+import { ReplayEstimate } from './replay-estimate.ts';
 import type { ScheduledEvents, ScheduledService } from './scheduled-main.ts';
 import type { BackupProgress, BackupResult, BackupRun, BackupTask } from './take-backup.ts';
 
@@ -30,7 +32,8 @@ export interface ScheduledBackupsOptions extends BackupContext {
   readonly archiver: Archiver;
   readonly watch: StoreWatch;
   readonly raft: Pick<Raft, 'softState' | 'commitIndex' | 'termAt'>;
-  readonly feed: Pick<ApplyFeed, 'on' | 'settledIndex'>;
+  readonly raftLog: Pick<DurableLog, 'read'>;
+  readonly feed: Pick<ApplyFeed, 'on' | 'settledIndex' | 'clusterClock'>;
 }
 
 /** The last backup that this node stored. */
@@ -45,8 +48,9 @@ export const storeRetry = (intervalMs: number): Backoff => ({
 export class ScheduledBackups {
   readonly #options: ScheduledBackupsOptions;
   readonly #task: LeaderTask;
+  readonly #replay: ReplayEstimate;
   #storeDescription: string;
-  readonly #successes = { stored: 0, unchanged: 0 };
+  readonly #successes = { stored: 0, unchanged: 0, deferred: 0 };
   /** The backup that was the newest when the watch last asked for another. */
   #insufficient = '';
   #requiredIndex = 0;
@@ -59,6 +63,7 @@ export class ScheduledBackups {
   constructor(options: ScheduledBackupsOptions) {
     const { tasks, mayRun, archiver, watch, feed } = options;
     this.#options = options;
+    this.#replay = new ReplayEstimate(options.raftLog);
     this.#storeDescription = describeStore(options.store());
     this.#task = tasks.add({
       mayRun,
@@ -95,6 +100,7 @@ export class ScheduledBackups {
     return {
       store: this.#storeDescription,
       interval_seconds: task.intervalMs / 1000,
+      interval_max_seconds: Math.max(task.intervalMs, task.intervalMaxMs ?? 0) / 1000,
       running: this.#task.isRunning ? this.#progress : null,
       runs: { ...this.#successes, failed: this.#task.totalFailures },
       newest: formatTime(this.#newestMs),
@@ -170,6 +176,8 @@ export class ScheduledBackups {
         await archiver.archiveThrough(index, signal);
         return archiver.status().timeline === task.timeline;
       },
+      clusterTimeMs: () => feed.clusterClock.nowMs(),
+      replayMsAfter: (index) => this.#replay.between(index, feed.settledIndex),
       progress: (progress) => {
         this.#progress = { pid: job.pid, ...progress };
       },
@@ -191,6 +199,9 @@ export class ScheduledBackups {
       log.info({ backup: describeBackup(this.#lastStored) }, 'backup stored and verified');
     } else if (result.kind === 'unchanged') {
       log.debug({ backup: 'unchanged' }, 'nothing changed since the last backup');
+    } else if (result.kind === 'deferred') {
+      const lastChanceMs = timeUntilDueMs(result.lastMs, task.intervalMaxMs ?? 0, clock.wallMs());
+      delayMs = Math.min(delayMs, lastChanceMs);
     }
     if (pruneError === '') alarms.clear('backup_failed');
     else this.#task.report(`expired objects are not deleted: ${pruneError}`);

@@ -21,6 +21,8 @@ interface BackupRequest {
 export interface ScheduledEvents {
   progress(progress: BackupProgress): void;
   isCommitted(position: { readonly index: number; readonly term: number }): Promise<boolean>;
+  clusterTimeMs(): number;
+  replayMsAfter(index: number): Promise<number | undefined>;
 }
 
 /**
@@ -33,8 +35,14 @@ const onProgress = (progress: BackupProgress): void => {
 
 const run = ({ task, store: settings }: BackupRequest, signal: AbortSignal): Promise<BackupRun> => {
   const { recipients, kind } = settings;
-  const { isCommitted } = channel.remote<ScheduledEvents>();
-  const effects = { ...systemEffects, startSqlite: confinedSqlite(signal), isCommitted };
+  const { isCommitted, clusterTimeMs, replayMsAfter } = channel.remote<ScheduledEvents>();
+  const effects = {
+    ...systemEffects,
+    startSqlite: confinedSqlite(signal),
+    isCommitted,
+    clusterTimeMs,
+    replayMsAfter,
+  };
   const take = async (store: BackupStore): Promise<BackupRun> => {
     if (task.record !== undefined && kind === 'directory') await requireMounted(store);
     return takeBackup({ ...task, recipients }, store, effects, onProgress);

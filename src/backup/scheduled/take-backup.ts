@@ -21,6 +21,7 @@ import { type BackupStore, type UploadSource, writeObject } from '#backup/store/
 import {
   backupsBeyond,
   type Catalog,
+  elapsedMsAt,
   ofClusters,
   ofTimelines,
   type Retention,
@@ -28,7 +29,6 @@ import {
   withoutObjects,
 } from '#backup/store/catalog.ts';
 import {
-  backupFrom,
   formatBackupName,
   type Manifest,
   manifestFormat,
@@ -61,6 +61,8 @@ export interface BackupTask extends ArchiveIdentity {
   readonly keep: Retention;
   /** The next backup is due this long after the newest. */
   readonly intervalMs: number;
+  /** Up to this long after the newest, it waits while a replay would be faster than a backup. */
+  readonly intervalMaxMs?: number | undefined;
   /** If the newest backup has this name, another is taken although none is due. */
   readonly insufficient?: string;
   /** So it is if the newest backup ends before this entry. */
@@ -78,10 +80,13 @@ export interface BackupProgress {
   readonly bytesAll: number;
 }
 
-/** `early`: no backup is due yet. `lastMs` is the time of the newest backup in the store. */
+/**
+ * `early`: no backup is due yet. `deferred`: too little has changed for one. `lastMs` is the time
+ * of the newest backup in the store.
+ */
 export type BackupResult =
   | { readonly kind: 'early'; readonly lastMs: number }
-  | { readonly kind: 'unchanged'; readonly lastMs: number }
+  | { readonly kind: 'unchanged' | 'deferred'; readonly lastMs: number }
   | {
       readonly kind: 'stored';
       readonly name: string;
@@ -102,7 +107,14 @@ interface BackupEffects extends NodeEffects {
   readonly startSqlite: StartSqliteJob;
   /** Asks the node whether its committed log has this entry. */
   readonly isCommitted: (position: Pick<DatabaseState, 'index' | 'term'>) => Promise<boolean>;
+  /** The node's reading of cluster time. */
+  readonly clusterTimeMs: () => Promise<number>;
+  /** See `ReplayEstimate.between`. It counts up to the node's applied index. */
+  readonly replayMsAfter: (index: number) => Promise<number | undefined>;
 }
+
+/** A backup is needed, and gets this field. */
+type Due = { readonly kind: 'due'; readonly sincePurge: number };
 
 /** What is known of a backup before it is compressed. */
 type BackupState = Omit<Manifest, 'databaseBytes' | 'bytes' | 'sha256'>;
@@ -117,6 +129,8 @@ class BackupTaker {
   readonly #effects: BackupEffects;
   readonly #onProgress: (progress: BackupProgress) => void;
   #createdMs = 0;
+  /** The monotonic time at which the copy began. */
+  #startMs = 0;
 
   constructor(
     task: BackupTask,
@@ -149,8 +163,9 @@ class BackupTaker {
       all.runs.some((run) => run.cluster === id && run.timeline > timeline);
     let pruneError = '';
     try {
-      const nowMs = this.#effects.clock.wallMs();
-      const expired = isForked ? [] : await expiredInLineage(store, all, id, this.#task, nowMs);
+      const clusterTimeMs = await this.#effects.clusterTimeMs();
+      const now = { wallMs: this.#effects.clock.wallMs(), clusterTimeMs };
+      const expired = isForked ? [] : await expiredInLineage(store, all, id, this.#task, now);
       for (const name of expired) await store.remove(name);
     } catch (error) {
       pruneError = describeFailure(error);
@@ -171,16 +186,23 @@ class BackupTaker {
     await using job = startSqlite({ directory: `${path}.copy`, reads });
     const newest = catalog.backups.at(-1);
     const last = newest && (await tryReadManifest(this.#store, newest.name));
-    const unneeded = last && this.#unneeded(await job.calls.inspect(dataDirectory), catalog, last);
-    if (unneeded !== undefined) return unneeded;
+    const need = last && (await this.#need(await job.calls.inspect(dataDirectory), catalog, last));
+    if (need !== undefined && need.kind !== 'due') return need;
     const firstElapsedMs = last === undefined ? await this.#predecessorElapsedMs(all) : 0;
     this.#reportPhase('copying');
+    const clusterTimeMs = await this.#effects.clusterTimeMs();
     const startMs = clock.wallMs();
+    this.#startMs = clock.monotonicMs();
     const copy = await job.calls.copy({ dataDirectory, path: job.path, vacuum });
     // Retention goes by this time, so the job cannot choose it freely.
     this.#createdMs = Math.floor(Math.min(Math.max(copy.openedMs, startMs), clock.wallMs()));
     await this.#requireCommitted(copy);
-    const state = this.#describe(copy, last, firstElapsedMs);
+    const state = {
+      ...this.#describe(copy, last, firstElapsedMs),
+      idleMs: this.#idleMs(copy, last, clusterTimeMs),
+      isPurge: (this.#task.requiredIndex ?? 0) > (last?.index ?? 0),
+      sincePurge: need?.sincePurge ?? 1,
+    };
     await job.moveResult(path);
     const backup = { ...openUnlinked(path, files), sha256: copy.sha256 };
     const file = await prepareForUpload(backup, compress, path, files);
@@ -215,7 +237,11 @@ class BackupTaker {
   }
 
   /** The result if no backup is needed. */
-  #unneeded(state: DatabaseState, { runs }: Catalog, last: Manifest): BackupResult | undefined {
+  async #need(
+    state: DatabaseState,
+    { runs }: Catalog,
+    last: Manifest,
+  ): Promise<BackupResult | Due> {
     const { timeline, recipients, intervalMs, insufficient } = this.#task;
     const base = runs.findLast((run) => run.timeline === timeline)?.backups.at(-1);
     // A replay should not have to cross any of these changes. The old keys may have been lost.
@@ -227,12 +253,35 @@ class BackupTaker {
       last.load === state.load &&
       last.engine === state.engine &&
       String(last.recipients) === String(recipients);
-    if (!isUsable) return undefined;
+    if (!isUsable) return { kind: 'due', sincePurge: 1 };
     const lastMs = base.createdMs;
     if (timeUntilDueMs(lastMs, intervalMs, this.#effects.clock.wallMs()) > 0) {
       return { kind: 'early', lastMs };
     }
-    return state.clusterTimeMs === last.clusterTimeMs ? { kind: 'unchanged', lastMs } : undefined;
+    if (state.clusterTimeMs === last.clusterTimeMs) return { kind: 'unchanged', lastMs };
+    return this.#maybeDefer(last, lastMs);
+  }
+
+  async #maybeDefer(last: Manifest, lastMs: number): Promise<BackupResult | Due> {
+    const { intervalMs, intervalMaxMs = intervalMs, keep } = this.#task;
+    const { replayMsAfter, clock } = this.#effects;
+    const replayMs = intervalMaxMs > intervalMs ? await replayMsAfter(last.index) : undefined;
+    if (replayMs === undefined) return { kind: 'due', sincePurge: 1 };
+    const { tookMs = 0, sincePurge = 1 } = last;
+    // `keep` holds the backups from before a purge until enough later ones have displaced them.
+    const isDue =
+      sincePurge < keep.count ||
+      replayMs >= tookMs ||
+      timeUntilDueMs(lastMs, intervalMaxMs, clock.wallMs()) === 0;
+    return isDue ? { kind: 'due', sincePurge: sincePurge + 1 } : { kind: 'deferred', lastMs };
+  }
+
+  /** Bounded like `elapsedMs`, because the job may have forged the time of the last write. */
+  #idleMs(copy: DatabaseState, last: Manifest | undefined, clusterTimeMs: number): number {
+    const wallMs = this.#createdMs;
+    if (last === undefined) return Math.max(0, clusterTimeMs - copy.clusterTimeMs);
+    const atWriteMs = elapsedMsAt(last, { wallMs, clusterTimeMs: copy.clusterTimeMs });
+    return Math.max(0, elapsedMsAt(last, { wallMs, clusterTimeMs }) - atWriteMs);
   }
 
   #describe(
@@ -243,7 +292,6 @@ class BackupTaker {
     const { cluster, timeline, node, compress } = this.#task;
     const { engine, load, index, term, clusterTimeMs, content, rows } = copy;
     const createdMs = this.#createdMs;
-    const lastMs = (last && backupFrom(last.name)?.createdMs) ?? createdMs;
     const stem = formatBackupName({ createdMs, cluster: shortClusterId(cluster), timeline, index });
     return {
       format: manifestFormat,
@@ -255,11 +303,7 @@ class BackupTaker {
       index,
       term,
       clusterTimeMs,
-      // After a restore, cluster time is lower than in the last backup. A forged one may be huge.
-      elapsedMs: last
-        ? last.elapsedMs +
-          Math.max(0, Math.min(clusterTimeMs - last.clusterTimeMs, createdMs - lastMs))
-        : firstElapsedMs,
+      elapsedMs: last ? elapsedMsAt(last, { wallMs: createdMs, clusterTimeMs }) : firstElapsedMs,
       content,
       rows,
     };
@@ -310,7 +354,8 @@ class BackupTaker {
     });
     try {
       if (this.#task.readBack) await this.#verify(this.#store.get(name), manifest, database);
-      const text = `${JSON.stringify(manifest, undefined, 2)}\n`;
+      const tookMs = Math.round(this.#effects.clock.monotonicMs() - this.#startMs);
+      const text = `${JSON.stringify({ ...manifest, tookMs }, undefined, 2)}\n`;
       await writeObject(this.#store, manifestNameOf(name), Buffer.from(text));
     } catch (error) {
       await this.#store.remove(name).catch(() => undefined);

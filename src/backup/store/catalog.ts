@@ -15,6 +15,7 @@ import { type Marker, markerFrom } from './markers.ts';
 import {
   type Backup,
   backupFrom,
+  type Manifest,
   manifestNameOf,
   type Segment,
   segmentFrom,
@@ -196,6 +197,22 @@ export interface Retention {
   readonly count: number;
 }
 
+/** The present, by the leader's wall clock and in cluster time. */
+export interface Now {
+  readonly wallMs: number;
+  readonly clusterTimeMs: number;
+}
+
+/**
+ * What `elapsedMs` of a manifest has become at `now`. After a restore, cluster time is lower than
+ * in the backup, and a forged one may be huge, so it may grow no faster than the wall clock.
+ */
+export const elapsedMsAt = (manifest: Manifest, now: Now): number => {
+  const { name, elapsedMs, clusterTimeMs, idleMs = 0 } = manifest;
+  const wallMs = now.wallMs - (backupFrom(name)?.createdMs ?? now.wallMs) + idleMs;
+  return elapsedMs + Math.max(0, Math.min(now.clusterTimeMs - clusterTimeMs, wallMs));
+};
+
 /** A backup that has no manifest after this long is considered abandoned. */
 export const unfinishedMsMax = 24 * 3_600_000;
 
@@ -209,11 +226,11 @@ export const expiredObjects = async (
   store: BackupStore,
   { backups, segments, unfinished, lost }: Catalog,
   { count, periodMs = Number.POSITIVE_INFINITY }: Retention,
-  nowMs: number,
+  now: Now,
   lineage: readonly string[] = [],
 ): Promise<readonly string[]> => {
-  const abandoned = unfinished.filter(({ createdMs }) => nowMs - createdMs > unfinishedMsMax);
-  const base = await lastBackupBefore(store, backups, periodMs, nowMs);
+  const abandoned = unfinished.filter(({ createdMs }) => now.wallMs - createdMs > unfinishedMsMax);
+  const base = await lastBackupBefore(store, backups, periodMs, now);
   if (base === undefined) return abandoned.map(({ name }) => name);
   const older = backups.slice(
     0,
@@ -223,7 +240,16 @@ export const expiredObjects = async (
     (lineage.indexOf(item.cluster) - lineage.indexOf(base.cluster) ||
       item.timeline - base.timeline ||
       endOf(item) - base.index) < 0;
-  const olderSegments = segments.filter(isBeforeBase);
+  // The last write proves to a restarted cluster that the timeline is its own (forks/).
+  const lastWrite = segments.findLastIndex(({ fromMs, toMs }) => fromMs <= toMs);
+  const { cluster, timeline } = segments[lastWrite] ?? {};
+  const keepsLastWrite =
+    cluster === base.cluster &&
+    timeline === base.timeline &&
+    (await tryReadManifest(store, base.name))?.isPurge !== true;
+  const olderSegments = segments
+    .slice(0, keepsLastWrite ? lastWrite : undefined)
+    .filter(isBeforeBase);
   const olderLost = lost.filter(isBeforeBase);
   return [
     ...[...olderLost, ...older].flatMap(({ name }) => [manifestNameOf(name), name]),
@@ -239,13 +265,16 @@ const lastBackupBefore = async (
   store: BackupStore,
   backups: readonly Backup[],
   periodMs: number,
-  nowMs: number,
+  now: Now,
 ): Promise<Backup | undefined> => {
-  const elapsedMsOf = async (backup: Backup | undefined): Promise<number | undefined> =>
-    backup && (await tryReadManifest(store, backup.name))?.elapsedMs;
-  const endMs = (await elapsedMsOf(backups.at(-1))) ?? 0;
-  for (const backup of backups.filter(({ createdMs }) => nowMs - createdMs > periodMs).reverse()) {
-    if (endMs - ((await elapsedMsOf(backup)) ?? endMs) > periodMs) return backup;
+  const candidates = backups.filter(({ createdMs }) => now.wallMs - createdMs > periodMs);
+  const newest = candidates.length === 0 ? undefined : backups.at(-1);
+  const last = newest && (await tryReadManifest(store, newest.name));
+  if (last === undefined) return undefined;
+  const endMs = elapsedMsAt(last, now);
+  for (const backup of candidates.reverse()) {
+    const { elapsedMs = endMs, idleMs = 0 } = (await tryReadManifest(store, backup.name)) ?? {};
+    if (endMs - elapsedMs - idleMs > periodMs) return backup;
   }
   return undefined;
 };

@@ -119,6 +119,14 @@ const manifestSchema = Type.Object({
    * restores. It bounds the age of a backup, whatever the wall clock said.
    */
   elapsedMs: count(),
+  /** The cluster time from its last write to the backup. This and the next three are new in 1.5. */
+  idleMs: Type.Optional(count()),
+  /** How long it took to copy, store and verify. */
+  tookMs: Type.Optional(count()),
+  /** A purge has asked for this backup. */
+  isPurge: Type.Optional(Type.Boolean()),
+  /** How many backups, including this one, are certain to be later than the last purge. */
+  sincePurge: Type.Optional(count()),
   /** Content hash of the database (docs/internals/formats/database.md). */
   content: hexDigits(64),
   rows: count(),

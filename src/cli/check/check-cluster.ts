@@ -137,8 +137,13 @@ const checkDrill = ({ drill }: Backups): CheckLine => {
   if (drill.last_success === null) {
     return checkLine(what, 'unchecked', 'none has succeeded since the cluster started', hint);
   }
-  const { at, checked } = drill.last_success;
-  if (checked === 'restore') return checkLine(what, 'ok', `${at}: a restore succeeded`);
+  // A node of 1.4 does not report when it last restored, because each of its drills does.
+  const { at, checked, restored_at: restoredAt } = drill.last_success;
+  const found =
+    Date.parse(restoredAt) < Date.parse(at)
+      ? `the checksums match, and at ${restoredAt} a restore`
+      : 'a restore';
+  if (checked === 'restore') return checkLine(what, 'ok', `${at}: ${found} succeeded`);
   return checkLine(what, 'weak', `${at}: only checksums, because the leader has no key`, hint);
 };
 

@@ -124,6 +124,8 @@ const storeFindings = Type.Object({
       tookMs: count(),
       checked: Type.Enum(['restore', 'checksums']),
       nextRound: count(),
+      /** Since 1.5: the last drill that did not skip the restore, and the newest backup then. */
+      restore: Type.Optional(Type.Object({ atMs: count(), backup: Type.String() })),
     }),
   ),
 });

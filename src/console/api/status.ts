@@ -16,10 +16,12 @@ export interface Status {
   readonly backups?: {
     readonly store: string;
     readonly interval_seconds: number;
+    readonly interval_max_seconds: number;
     readonly damage: readonly string[];
     readonly drill: {
       readonly last_success: {
         readonly at: string;
+        readonly restored_at: string;
         readonly seconds: number;
         readonly checked: 'restore' | 'checksums';
       } | null;

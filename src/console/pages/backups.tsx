@@ -25,10 +25,16 @@ const drillFigure = ({ drill }: NonNullable<Status['backups']>) => {
   const title = 'Last restore drill';
   if (drill === null) return [title, 'Off', 'See backup.auto.drillInterval'] as const;
   if (drill.last_success === null) return [title, 'None yet', 'None has succeeded'] as const;
-  const { at, seconds, checked } = drill.last_success;
-  const done = checked === 'restore' ? 'Restored' : 'No key: compared only checksums,';
+  const { at, restored_at: restoredAt, seconds, checked } = drill.last_success;
+  const withKey = restoredAt === at ? 'Restored' : 'No new backup: compared checksums';
+  const done = checked === 'restore' ? withKey : 'No key: compared only checksums,';
   const note = `${done} in ${formatDuration(seconds * 1000)}`;
   return [title, <Time key="drill" time={at} />, note] as const;
+};
+
+const describeInterval = (backups: NonNullable<Status['backups']>): string => {
+  const seconds = new Set([backups.interval_seconds, backups.interval_max_seconds]);
+  return `One every ${[...seconds].map((value) => formatDuration(value * 1000)).join(' to ')}`;
 };
 
 const lagFigure = (archive: Status['archive']) => {
@@ -119,10 +125,7 @@ export const BackupsPage = () => {
         <>
           <Figures
             figures={[
-              newestFigure(
-                ofCluster,
-                `One every ${formatDuration(backups.interval_seconds * 1000)}`,
-              ),
+              newestFigure(ofCluster, describeInterval(backups)),
               lagFigure(archive),
               drillFigure(backups),
               failureFigure(ofCluster, alarms),

@@ -109,7 +109,7 @@ export class Purge {
     const end =
       keepFor === undefined
         ? 'for good, because backup.auto.keepFor is off'
-        : `until the first backup after a write later than ${formatTime(effects.clock.wallMs() + keepFor)}`;
+        : `until the first backup interval that ends after ${formatTime(effects.clock.wallMs() + keepFor)}`;
     const count = keep > 1 ? `, and until ${keep} backups are newer` : '';
     const store = `the backups and archived writes before entry ${index}, ${end}${count}`;
     return { index, remaining: [store] };

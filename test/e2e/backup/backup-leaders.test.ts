@@ -137,5 +137,8 @@ test('across three leaders, only the leader takes backups, and only after a chan
   assert.equal(contents.size, authors.length);
   const follower = allNodes.find((at) => at !== first && at !== second) ?? 0;
   const { runs: runCounts, newest } = (await statusOf(follower)).backups;
-  assert.deepEqual([runCounts, newest], [{ stored: 0, unchanged: 0, failed: 0 }, null]);
+  assert.deepEqual(
+    [runCounts, newest],
+    [{ stored: 0, unchanged: 0, deferred: 0, failed: 0 }, null],
+  );
 });

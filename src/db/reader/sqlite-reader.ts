@@ -5,7 +5,12 @@
 import { Authorizer } from '#db/authorizer/authorizer.ts';
 import { forgetPatterns } from '#db/extensions/regexp.ts';
 import { bindParameters } from '#db/sqlite/bind-parameters.ts';
-import { type Bindings, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import {
+  type Bindings,
+  type EngineStatement,
+  noBindings,
+  sqlErrorFrom,
+} from '#db/sqlite/connection.ts';
 import { isMachineError } from '#db/sqlite/machine-errors.ts';
 import {
   enforceByteLimit,
@@ -87,6 +92,8 @@ interface Snapshot {
  */
 const encodingThresholds = { runs: 3, rows: 32, msMax: 50 };
 
+/** SQLite takes about 5 ms to load this many. */
+const largeSchemaObjects = 1000;
 const objectCountSql = 'SELECT count(*) FROM main.sqlite_schema';
 
 const writeInQueryMessage = 'attempt to change database via query operation';
@@ -194,6 +201,9 @@ export class Reader {
   readonly #nowMs = (): number => this.#options.clock.monotonicMs();
   #authorizer: Authorizer | undefined;
   #schemaIndex = -1;
+  /** Set while the schema is large. */
+  #versionQuery: EngineStatement | undefined;
+  #schemaVersion: unknown;
   /** The authorizer follows the schema only when it is needed. */
   #authorizerSchemaIndex = -1;
 
@@ -495,7 +505,18 @@ export class Reader {
     }
   }
 
+  /**
+   * After a change, SQLite loads the schema by itself in the first statement that needs it. With a
+   * large one that is worth a query, so that the time can be reported.
+   */
+  #maybeLoadChangedSchema(versionQuery: EngineStatement): void {
+    const version = versionQuery.all(noBindings, false)[0]?.[0];
+    if (version === this.#schemaVersion) return;
+    this.#loadSchema(() => this.#connection.engine.value('SELECT 1 FROM sqlite_schema LIMIT 1'));
+  }
+
   #begin(): Snapshot {
+    if (this.#versionQuery !== undefined) this.#maybeLoadChangedSchema(this.#versionQuery);
     this.#connection.begin();
     const { schemaIndex, index: appliedIndex } = this.#store.readIndexes();
     if (schemaIndex !== this.#schemaIndex) {
@@ -532,7 +553,12 @@ export class Reader {
     const { schemaEvents } = this.#options;
     schemaEvents?.loadingSchema();
     work();
-    schemaEvents?.schemaLoaded(Number(this.#connection.engine.value(objectCountSql)));
+    const { engine } = this.#connection;
+    const objects = Number(engine.value(objectCountSql));
+    this.#versionQuery =
+      objects < largeSchemaObjects ? undefined : engine.prepare('PRAGMA main.schema_version');
+    this.#schemaVersion = this.#versionQuery?.all(noBindings, false)[0]?.[0];
+    schemaEvents?.schemaLoaded(objects);
   };
 
   #invalidateSchema(): void {

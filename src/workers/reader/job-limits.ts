@@ -14,8 +14,8 @@ const authorizeMs = { base: 2000, perText: 5, perDdl: 250, perKiB: 10 };
 const ordinarySchemaObjects = 2000;
 /** For loading the schema, which takes about 0.1 ms of CPU time for each object. */
 const schemaLoadLimits = { cpuMs: 60_000, stalledMs: 60_000 };
-/** For one job, a reader loads the schema into two databases, and may undo earlier DDL. */
-export const schemaLoadsMax = 3;
+/** For one job, the connection may load it twice, and so may the authorizer. */
+export const schemaLoadsMax = 4;
 /**
  * Longer SQL is not searched for DDL, because that would block the API server. Only the deadline
  * limits its CPU time.

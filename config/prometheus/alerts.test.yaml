@@ -187,6 +187,18 @@ tests:
         exp_alerts: []
   - interval: 1m
     input_series:
+      - { series: 'stockade_node_ready{instance="n1"}', values: "0x3" }
+      - { series: 'stockade_raft_voter{instance="n1"}', values: "1x3" }
+      - { series: 'stockade_node_ready{instance="r1"}', values: "0x3" }
+      - { series: 'stockade_raft_voter{instance="r1"}', values: "0x3" }
+    promql_expr_test:
+      - eval_time: 3m
+        expr: count by (instance, severity) (ALERTS{alertname="StockadeNodeNotReady"})
+        exp_samples:
+          - { labels: '{instance="n1", severity="page"}', value: 1 }
+          - { labels: '{instance="r1", severity="ticket"}', value: 1 }
+  - interval: 1m
+    input_series:
       - series: 'stockade_archive_unknown{instance="n1"}'
         values: '1 0 1 1'
       - series: 'stockade_node_ready{instance="n1"}'

@@ -25,9 +25,17 @@ groups:
           summary: "{{ $labels.instance }} does not respond"
           action: "Run `stockade nodes` on another node. If it is down there too, restart it before another fails."
       - alert: StockadeNodeNotReady
-        expr: stockade_node_ready == 0
+        expr: stockade_node_ready == 0 unless stockade_raft_voter == 0
         for: 2m
         labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} is running but not ready"
+          action: "Run `stockade ready` on that node to see the reason."
+      - alert: StockadeNodeNotReady
+        # No write depends on a read replica.
+        expr: stockade_node_ready == 0 and stockade_raft_voter == 0
+        for: 2m
+        labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} is running but not ready"
           action: "Run `stockade ready` on that node to see the reason."

@@ -196,7 +196,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   driver.addAnnotator((message) => rankWatch.annotate(message));
   driver.on('received', (messages) => rankWatch.receive(messages));
   logEvents.on('synced', (microseconds) => rankWatch.disk.recordSync(microseconds / 1000));
-  feed.on('applied', (_batch, entries) => rankWatch.recordApplied(entries));
+  feed.on('applied', (_batch, entries) => ranking.recordApplied(entries));
   serveHealth(calls, rankWatch, () => feed.stalledMs);
   const leadership = new Leadership({
     self,

@@ -11,6 +11,7 @@
 import type { HeartbeatReply, NodeReport } from '#raft/message.ts';
 import { quorumVote } from '#raft/quorum.ts';
 import type { Follower, Raft } from '#raft/raft.ts';
+import type { SoftState } from '#raft/ready.ts';
 import type { NodeId } from '#raft/types.ts';
 import type { Transport } from '#transport/transport.ts';
 import { rankingTickMs, stallTicks } from './limits.ts';
@@ -54,8 +55,7 @@ interface FollowerState {
 export class Followers {
   readonly #options: FollowersOptions;
   readonly #states = new Map<NodeId, FollowerState>();
-  /** The term of `#states`. */
-  #term = 0;
+  #softState: SoftState | undefined;
   #lastCommitIndex = 0;
 
   constructor(options: FollowersOptions) {
@@ -69,19 +69,19 @@ export class Followers {
 
   /** Whether the follower lacks entries, or a connection for them, and gets no further. */
   isStalled(name: NodeId): boolean {
-    return (this.#stateOf(name)?.wait?.stalledTicks ?? 0) >= stallTicks;
+    return (this.#stateOf(name).wait?.stalledTicks ?? 0) >= stallTicks;
   }
 
   /** Until its first report, a follower is impaired: better than a leader that cannot write. */
   rankOf(name: NodeId): Rank {
     if (this.#isSilent(name)) return ranks.cannotVote;
-    const { report, logRank = ranks.fit } = this.#stateOf(name) ?? {};
+    const { report, logRank } = this.#stateOf(name);
     return worstOf(report === undefined ? ranks.impaired : rankFrom(report.rank), logRank);
   }
 
   /** Undefined unless the follower still responds. */
   reportOf(name: NodeId): Report | undefined {
-    return this.#isSilent(name) ? undefined : this.#stateOf(name)?.report;
+    return this.#isSilent(name) ? undefined : this.#stateOf(name).report;
   }
 
   /** Whether the follower responds, and has not said that its disk is full or hangs. */
@@ -90,7 +90,7 @@ export class Followers {
   }
 
   isOlder(name: NodeId): boolean {
-    return this.#stateOf(name)?.isOlder === true;
+    return this.#stateOf(name).isOlder;
   }
 
   /**
@@ -106,7 +106,7 @@ export class Followers {
   receive({ from, term, report, partialBytes = 0 }: HeartbeatReply): void {
     const { softState } = this.#options.raft;
     if (softState.role !== 'leader' || term !== softState.term) return;
-    const state = this.#track(from);
+    const state = this.#stateOf(from);
     state.silentTicks = 0;
     state.isOlder = report === undefined;
     if (report !== undefined) this.record(from, report);
@@ -117,17 +117,14 @@ export class Followers {
   /** Replaces the follower's report. */
   record(name: NodeId, report: NodeReport | undefined): void {
     const { wallMs } = this.#options;
-    this.#track(name).report = report && { ...report, clockOffsetMs: report.wallMs - wallMs() };
+    this.#stateOf(name).report = report && { ...report, clockOffsetMs: report.wallMs - wallMs() };
   }
 
   /** Call it every `rankingTickMs`. */
   tick(): void {
     const { followers, commitIndex } = this.#options.raft;
-    for (const name of this.#states.keys()) {
-      if (!followers.some(({ node }) => node === name)) this.#states.delete(name);
-    }
     for (const follower of followers) {
-      const state = this.#track(follower.node);
+      const state = this.#stateOf(follower.node);
       state.silentTicks += 1;
       state.wait = this.#isAwaited(follower) ? this.#nextWait(follower, state.wait) : undefined;
       state.logRank = this.#logRankOf(follower);
@@ -135,15 +132,11 @@ export class Followers {
     this.#lastCommitIndex = commitIndex;
   }
 
-  #stateOf(name: NodeId): FollowerState | undefined {
-    const { role, term } = this.#options.raft.softState;
-    return role === 'leader' && term === this.#term ? this.#states.get(name) : undefined;
-  }
-
-  #track(name: NodeId): FollowerState {
-    const { term } = this.#options.raft.softState;
-    if (term !== this.#term) this.#states.clear();
-    this.#term = term;
+  /** Each change of the term or of this node's role begins with nothing known. */
+  #stateOf(name: NodeId): FollowerState {
+    const { softState } = this.#options.raft;
+    if (softState !== this.#softState) this.#states.clear();
+    this.#softState = softState;
     const state = this.#states.get(name) ?? {
       report: undefined,
       isOlder: false,
@@ -158,7 +151,7 @@ export class Followers {
   /** Whether no heartbeat reply has arrived for two whole ticks, and for an election timeout. */
   #isSilent(name: NodeId): boolean {
     const silentTicksMax = Math.max(2, this.#options.electionMs / rankingTickMs);
-    return (this.#stateOf(name)?.silentTicks ?? 0) > silentTicksMax;
+    return this.#stateOf(name).silentTicks > silentTicksMax;
   }
 
   #logRankOf({ node, match, needsSnapshot }: Follower): Rank {

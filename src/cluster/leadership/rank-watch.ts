@@ -4,7 +4,7 @@
 import type { Message, NodeReport } from '#raft/message.ts';
 import { quorumVote } from '#raft/quorum.ts';
 import type { Raft } from '#raft/raft.ts';
-import type { Entry, NodeId } from '#raft/types.ts';
+import type { NodeId } from '#raft/types.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Transport } from '#transport/transport.ts';
 import { Clocks } from './clocks.ts';
@@ -33,8 +33,6 @@ export interface RankWatchOptions {
   readonly wallMs: () => number;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
 }
-
-const isCommand = ({ kind }: Entry): boolean => kind === 'command';
 
 export class RankWatch {
   readonly ranking: Ranking;
@@ -78,11 +76,6 @@ export class RankWatch {
       if (message.kind === 'heartbeat') this.#clocks.receive(message);
       if (message.kind === 'heartbeat-reply') this.followers.receive(message);
     }
-  }
-
-  /** Call it with the entries that this node has applied. Empty ones prove too little. */
-  recordApplied(entries: readonly Entry[]): void {
-    if (entries.some(isCommand)) this.ranking.recordWrite();
   }
 
   /** Call it every `rankingTickMs`. Then process Raft's output. */

@@ -31,7 +31,7 @@ import { StallCounter } from '#io/stall-counter.ts';
 import { type Backoff, backoffMs } from '#io/timers.ts';
 import { quorumVote } from '#raft/quorum.ts';
 import type { Follower, Raft } from '#raft/raft.ts';
-import type { NodeId } from '#raft/types.ts';
+import type { Entry, NodeId } from '#raft/types.ts';
 import type { Clocks } from './clocks.ts';
 import type { Followers } from './followers.ts';
 import { confirmTicks, rankingTickMs, stallTicks } from './limits.ts';
@@ -60,7 +60,7 @@ const memory: Backoff = { firstMs: 60_000, maxMs: 64 * 60_000 };
 
 /** Why this node last gave up the leadership. */
 interface Resignation {
-  readonly rank: Rank;
+  rank: Rank;
   /** How often it has done so, without a quiet period between. */
   readonly count: number;
 }
@@ -103,13 +103,12 @@ export class Ranking {
   }
 
   /**
-   * Call it when this node has applied a write. One that a leader makes after its first seconds
-   * shows that the fault for which this node gave up has not followed the leadership.
+   * Call it with the entries that this node has applied. A write that a leader makes after its
+   * first seconds shows that the fault for which this node gave up has not followed the leadership.
    */
-  recordWrite(): void {
-    const resignation = this.#resignation;
-    if (resignation !== undefined && this.#term.ticks >= stallTicks + confirmTicks)
-      this.#resignation = { ...resignation, rank: ranks.impaired };
+  recordApplied(entries: readonly Entry[]): void {
+    if (this.#resignation === undefined || this.#term.ticks < stallTicks + confirmTicks) return;
+    if (entries.some(({ kind }) => kind === 'command')) this.#resignation.rank = ranks.impaired;
   }
 
   /** Computes `rank` again. Call it for a change that should not wait for the next tick. */

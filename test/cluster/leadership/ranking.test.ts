@@ -176,10 +176,10 @@ test('a stall raises an alarm, also on a sole voter, and a former leader keeps i
   run();
   follow();
   for (let ticks = 0; ticks < 10; ticks++) tick();
-  watch.recordApplied([entryAt(3, 3, 'barrier')]);
+  watch.ranking.recordApplied([entryAt(3, 3, 'barrier')]);
   tick();
   assert.deepEqual([...alarms.keys()], ['writes_stalled']);
-  watch.recordApplied([entryAt(4, 3)]);
+  watch.ranking.recordApplied([entryAt(4, 3)]);
   tick();
   assert.deepEqual([...alarms.keys()], []);
 });
@@ -272,9 +272,9 @@ test('a node that gave up keeps its rank until one leader has lasted a minute', 
   assert.equal(rankAfter(1), ranks.fit);
   follow(c);
   assert.equal(rankAfter(1), ranks.cannotWrite);
-  watch.recordApplied([entryAt(3, 4)]);
+  watch.ranking.recordApplied([entryAt(3, 4)]);
   assert.equal(rankAfter(5), ranks.cannotWrite, 'a write just after an election proves nothing');
-  watch.recordApplied([entryAt(4, 4)]);
+  watch.ranking.recordApplied([entryAt(4, 4)]);
   assert.equal(rankAfter(1), ranks.impaired);
   assert.equal(rankAfter(121), ranks.fit);
   follow();

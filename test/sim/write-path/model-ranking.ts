@@ -44,7 +44,7 @@ export const watchRank = (world: World, incarnation: Incarnation, model: ModelWr
   incarnation.rankWatch = watch;
   incarnation.hasInheritedWrites = () =>
     (raft.termAt(logIndex(model.appliedIndex + 1)) ?? raft.lastTerm) === raft.softState.term;
-  model.onApplied = (entry) => watch.recordApplied([entry]);
+  model.onApplied = (entry) => watch.ranking.recordApplied([entry]);
   const tick = (): void => {
     model.later(rankingTickMs / timeScale, tick);
     writer.tick(model.sample());

@@ -48,7 +48,9 @@ export const rankingMutations: Readonly<Record<string, readonly [string, string]
   'a leader with a wrong clock that gives way to another': [
     'if (ownRank === ranks.fit) return undefined;',
     `if (ownRank === ranks.fit) return undefined;
-    if (this.#options.clocks.isFarOff) return raft.followers[0];`,
+    const { clocks } = this.#options;
+    const other = raft.followers.find(({ node }) => clocks.isWrong(node));
+    if (clocks.isFarOff && other !== undefined) return other;`,
   ],
   'a leader that gives way to an equal': ['>= ownRank', '> ownRank'],
   'a node that forgets why it gave up': [', this.#rememberedRank)', ', ranks.fit)'],

@@ -96,7 +96,7 @@ const standInFor = (
   const prepared = schemaDb.prepare(text, () => undefined);
   if (prepared.kind !== 'prepared') return 'its query is invalid';
   if (withoutBooleans?.errorOf(text) !== undefined)
-    return 'a query could redefine TRUE or FALSE in it, or in a view that it reads; write 1 and 0 instead, and ifnull(x, 0) <> 0 for x IS TRUE';
+    return 'a query could redefine TRUE or FALSE in it, or in a view that it reads; write 1 and 0 instead, and iif(x, 1, 0) for x IS TRUE';
   // Given the number of the view's cursor, highlight() returns any column of its current row.
   if (schemaDb.explain({ text, explained: false }).some(({ opcode }) => opcode === 'VOpen'))
     return 'it reads a virtual table or a table-valued function; define it on ordinary tables';

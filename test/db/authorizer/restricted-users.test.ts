@@ -1,5 +1,6 @@
 // Granted views, pragmas and the schema, as the authorizer and a user's rules decide together.
 import assert from 'node:assert/strict';
+import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { TableRules } from '#auth/table-rules.ts';
 import { Authorizer } from '#db/authorizer/authorizer.ts';
@@ -74,7 +75,7 @@ test('AZ-21 a view is not granted if an outer query could redefine its TRUE or F
     ['SELECT id FROM person WHERE name = "ada"', /^no such column/],
     ["SELECT id AS paid FROM person WHERE name = 'true' /* false */", /^allowed/],
     ['SELECT true, answers.false FROM answers', /^allowed/],
-    ['SELECT id FROM person WHERE ifnull(salary, 0) <> 0', /^allowed/],
+    ['SELECT id FROM person WHERE iif(salary, 1, 0)', /^allowed/],
   ] as const) {
     migrate(
       'CREATE TABLE answers(true, false DEFAULT FALSE)',
@@ -86,6 +87,15 @@ test('AZ-21 a view is not granted if an outer query could redefine its TRUE or F
     const [result] = authorizer.authorize({ texts: [text], views: analyst.views });
     assert.match(result?.kind === 'error' ? result.message : decide(text), expected, query);
   }
+});
+
+test('AZ-21 the advised replacement for IS TRUE hides the same rows, also if the flag is text', () => {
+  migrate('CREATE VIEW v AS SELECT id FROM person WHERE salary IS TRUE LIMIT -1 OFFSET 0');
+  const [, advice] = /instead, and (.+) for x IS TRUE/.exec(decide('SELECT * FROM v')) ?? [];
+  using database = new DatabaseSync(':memory:');
+  const query = `WITH flags(x) AS (VALUES (NULL), (0), (2), (0.5), ('0'), ('1'), ('false'), (''), (x'00'))
+    SELECT x FROM flags WHERE (${advice}) IS NOT (x IS TRUE)`;
+  assert.deepEqual(database.prepare(query).all(), []);
 });
 
 test('AZ-21 a grant covers what the view reads, and nothing that the statement reads itself', () => {

@@ -407,8 +407,10 @@ export class ConsistencyChecker {
       if (message.kind !== 'heartbeat-reply' || message.note === undefined) continue;
       const note = message.term === term ? decodeNote(message.note) : undefined;
       if (note === undefined) continue;
-      if (note.quarantined && !this.#comparison.isQuarantined(message.from))
+      const wasQuarantined = this.#comparison.isQuarantined(message.from);
+      if (note.quarantined && !wasQuarantined)
         this.witnesses.recordDiverged(message.from, this.#options.raft.commitIndex);
+      if (wasQuarantined && !note.quarantined) this.#contentCheck.onRepaired();
       this.#comparison.record(message.from, note);
     }
   }

@@ -25,7 +25,7 @@ import type { Witnesses } from './witnesses.ts';
 
 export interface ContentCheckOptions {
   readonly self: string;
-  readonly raft: Pick<Raft, 'proposeBarrier' | 'softState' | 'membership'>;
+  readonly raft: Pick<Raft, 'proposeBarrier' | 'softState' | 'membership' | 'commitIndex'>;
   readonly driver: Pick<RaftDriver, 'drain'>;
   readonly members: Pick<Members, 'all'>;
   readonly calls: PeerCalls;
@@ -84,6 +84,8 @@ export class ContentCheck {
   #running: Promise<void> | undefined;
   /** Of `maybeConfirmCopies`. */
   #retry = { failures: 0, atMs: 0 };
+  /** A check up to this entry may have read data that a repair has since replaced. */
+  #repairIndex = 0;
 
   constructor(options: ContentCheckOptions) {
     this.#options = options;
@@ -116,9 +118,15 @@ export class ContentCheck {
     void this.run();
   }
 
+  /** Call it when a member's quarantine ends. Its snapshot can be older than the last check. */
+  onRepaired(): void {
+    this.#repairIndex = this.#options.raft.commitIndex;
+  }
+
   /**
    * Runs a check, unless all `voters` took part in the last one, after the snapshots up to
-   * `copyIndex`. A difference has then raised its alarm. Call it while they could take part.
+   * `copyIndex` and the last repair. A difference has then raised its alarm. Call it while they
+   * could take part.
    */
   async maybeConfirmCopies(voters: readonly string[], copyIndex: number): Promise<void> {
     const { raft, effects } = this.#options;
@@ -126,7 +134,8 @@ export class ContentCheck {
       const { term, index = 0, nodes = [] } = this.report ?? {};
       const hasHash = (name: string) =>
         nodes.some(({ id, digest }) => id === name && digest !== '');
-      return term === raft.softState.term && index > copyIndex && voters.every(hasHash);
+      const isRecent = index > Math.max(copyIndex, this.#repairIndex);
+      return term === raft.softState.term && isRecent && voters.every(hasHash);
     };
     const startedMs = effects.clock.monotonicMs();
     if (this.isRunning || startedMs < this.#retry.atMs || isCompared()) return;

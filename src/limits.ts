@@ -38,7 +38,7 @@ export const writerBytesInFlightMax = 8 * mib;
 /** The largest memory account of an API server. More would not fit V8's heap once it is parsed. */
 export const accountBytesMax = 128 * mib;
 
-/** Loaded SQL text within both limits is one write request; more runs on a copy of the database. */
+/** Loaded SQL text within both limits is sent as it is. They also bound a longer one's texts. */
 export const loadRequestBytesMax = 4 * mib;
 export const loadRequestStatementsMax = 20_000;
 /** One statement of loaded SQL text: just below the longest string that V8 can hold. */

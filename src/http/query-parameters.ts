@@ -6,6 +6,7 @@
 import type { ErrorObject } from 'ajv';
 import * as Type from 'typebox';
 import { CodedError } from '#errors.ts';
+import { loadPlans } from '#protocol/backend.ts';
 import { parseGoDurationMs } from '#text/duration.ts';
 import { queryKeysMax } from './limits.ts';
 
@@ -43,6 +44,7 @@ export const parameterSchemas = {
   queue: flag('Queue the write and respond immediately.'),
   wait: flag('Respond only after the operation has completed.'),
   replace: flag('A dump replaces the database instead of adding to it.'),
+  plan: oneOf(loadPlans, 'Add SQL text only as one write, as one step, or on a copy.'),
   leader: flag('Require this node to be the leader.'),
   noleader: flag('Do not require a leader.'),
   sync: flag('Wait until this node has caught up.'),
@@ -171,6 +173,7 @@ export const parametersFrom = (query: Query) => ({
   wait: query.wait !== undefined,
   // Unlike rqlite's flags, this one destroys data: `replace=false` must not set it.
   replace: query.replace === '' || query.replace === 'true' || query.replace === '1',
+  plan: choose(loadPlans, query.plan),
   noLeader: query.noleader !== undefined,
   sync: query.sync !== undefined,
   lag: query.lag !== undefined,

@@ -35,6 +35,12 @@ const startCollection = (): void => void measureMemory({ execution: 'eager' });
 /** Only this flavor compacts the heap and releases its pages. It takes about 100 ms. */
 const shrinkHeap = (): void => collector()({ type: 'major', flavor: 'last-resort' });
 
+/** Returns all unused memory to the system now. */
+export const releaseMemory = (): void => {
+  shrinkHeap();
+  trimAllocator();
+};
+
 /** Above the size of a chunk, so that few survive two collections and become old. */
 const bulkBytesPerCollection = 2 * mib;
 /** More at once is one message that is still in use. A full collection would only delay others. */

@@ -57,18 +57,49 @@ export interface LoadableFile {
 }
 
 /**
+ * The values of `?plan`, which limit how SQL text is added to the database.
+ *
+ * - `write`: never on a copy.
+ * - `step`: never on a copy, and all or nothing even if it is short. It is a part of a script.
+ * - `copy`: always on a copy.
+ */
+export const loadPlans = ['write', 'step', 'copy'] as const;
+
+export interface PlanOptions {
+  /** SQL text starts from an empty database. */
+  readonly replace: boolean;
+  readonly plan?: (typeof loadPlans)[number] | undefined;
+  /** The parameters of a write for which the API server has memory. */
+  readonly valuesMax: number;
+}
+
+/** SQL text as the statements of one atomic write. The last of them is blank. */
+export interface WritePlan {
+  readonly kind: 'write';
+  /** Consecutive statements, each part from `encodeStatements`. */
+  readonly parts: readonly Uint8Array[];
+  /** Where each of the others begins in the text, counted from 1. */
+  readonly lines: readonly number[];
+  /** The position of the last statement that changes rows. */
+  readonly lastChange: number;
+}
+
+/**
  * One load, in a process of its own. Methods throw CodedError, and change nothing in the cluster.
  */
 export interface LoadJob {
   /**
-   * Stores the input, which may be gzipped, and says how to load it: as one write `request`, or as
-   * a file that will `replace` the database or `extend` a copy of it.
+   * Stores the input, which may be gzipped, and says how to load it: as the one text of a
+   * `request`, as a `write`, or as a file that will `replace` the database or `extend` a copy of
+   * it. A `write` that is refused can still extend a copy.
    */
   receive(
     chunks: AsyncIterable<Buffer>,
-    replace: boolean,
+    options: PlanOptions,
   ): Promise<
-    { readonly kind: 'request'; readonly text: string } | { readonly kind: 'replace' | 'extend' }
+    | { readonly kind: 'request'; readonly text: string }
+    | WritePlan
+    | { readonly kind: 'replace' | 'extend' }
   >;
   /**
    * Builds and validates that file. `result` is the content of the response's `results`, and

@@ -4,9 +4,20 @@
 import { CodedError } from '#errors.ts';
 import { commandStatementsMax, parametersMax, statementBytesMax } from '#limits.ts';
 import type { Sql, Statement, Value } from './command.ts';
-import { Statements_Kind as Kind, type Naming, type Statements } from './generated/command_pb.js';
-import { type ListLimits, malformedMessage, tooMany } from './protobuf.ts';
-import { itemsOfText, itemsPerSlice, mapSliced, Pace, type Sliced } from './sliced.ts';
+import {
+  Statements_Kind as Kind,
+  type Naming,
+  type Statements,
+  StatementsSchema,
+} from './generated/command_pb.js';
+import {
+  decodeListsSliced,
+  encodeProto,
+  type ListLimits,
+  malformedMessage,
+  tooMany,
+} from './protobuf.ts';
+import { atOnce, itemsOfText, itemsPerSlice, mapSliced, Pace, type Sliced } from './sliced.ts';
 
 /** The parameters of all statements together. A body of 8 MiB cannot hold many more. */
 const valuesMax = 4 * 1024 * 1024;
@@ -199,6 +210,16 @@ export function* statementTableSliced(message: Statements | null): Sliced<Sql> {
   const { texts, textIndexes, parameterCounts } = message;
   const itemsOf = (_text: number, at: number) => 1 + (parameterCounts[at] ?? 0);
   return { texts, statements: yield* mapSliced(textIndexes, statementSource(message), itemsOf) };
+}
+
+/** Encodes statements by themselves. @throws CodedError as {@link statementsMessage} */
+export const encodeStatements = (sql: Sql): Buffer =>
+  encodeProto(StatementsSchema, atOnce(statementsMessage(sql)));
+
+/** Reverses {@link encodeStatements}. Blobs are views into `input`. @throws CodedError */
+export function* decodeStatements(input: Uint8Array): Sliced<Sql> {
+  const message = yield* decodeListsSliced(StatementsSchema, input, statementLimits);
+  return yield* statementTableSliced(message);
 }
 
 const statementOf = (text: number, positional: Value[], naming: Naming | undefined): Statement => {

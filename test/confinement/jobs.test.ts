@@ -154,7 +154,7 @@ test('BAK-09 a bug in SQLite gives a job only its input and output', needsCompil
       async () => {
         const load = await openLoad(directory);
         const dump = Buffer.from('BEGIN; CREATE TABLE loaded(a); COMMIT;');
-        await load.receive(Readable.from([dump]), true);
+        await load.receive(Readable.from([dump]), { replace: true, valuesMax: 0 });
         assert.ok((await load.build()).bytes > 0);
         await load.release();
       },

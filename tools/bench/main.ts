@@ -26,6 +26,7 @@ import {
 } from './application.ts';
 import { type Bar, chartOf } from './chart.ts';
 import { type BenchCluster, servers, startRqlite, startStockade } from './clusters.ts';
+import { type ImportOptions, imports } from './imports.ts';
 import { migrations } from './migrations.ts';
 import { copyWithProbe, type ProbeOptions, takeReports } from './probe.ts';
 import { cpuMicrosecondsOf, memoryMiBOf } from './process-tree.ts';
@@ -56,8 +57,12 @@ const requireProgram = (name: string): void => {
     program.error(`Install ${name}, and put it on the PATH.`);
 };
 
-const start = async (nodes: number, build?: string, name = 'stockade'): Promise<BenchCluster> => {
+const start = (nodes: number, build?: string, name?: string): Promise<BenchCluster> => {
   requireProgram('wrk');
+  return startNodes(nodes, build, name);
+};
+
+const startNodes = async (nodes: number, build?: string, name = 'stockade') => {
   const { memory } = program.opts<{ memory?: number }>();
   const options = memory === undefined ? [] : [`--memory-bytes=${memory * nodes * 2 ** 20}`];
   const main = join(build ?? (await ownBuild()), 'src/cli/main.js');
@@ -310,6 +315,18 @@ const migrate = async ({ rows }: { readonly rows: number }): Promise<void> => {
   }
 };
 
+const importing = async (options: ImportOptions & Pick<Options, 'commit'>): Promise<void> => {
+  const build = options.commit === undefined ? await ownBuild() : buildOfCommit(options.commit);
+  const stockade = await startNodes(3, build);
+  const main = join(build, 'src/cli/main.js');
+  printHeadings('Import', 'MB', 'Takes (s)', 'Writes stop (s)', 'CPU (s)', 'Largest node (MiB)');
+  for await (const cost of imports(stockade, main, join(directory, 'stockade'), options)) {
+    const figures = [cost.bytes / 1e6, cost.seconds, cost.pauseSeconds, cost.cpuSeconds];
+    const name = cost.isOnCopy ? `${cost.name} (on a copy)` : cost.name;
+    printRow(name, ...figures.map((figure) => figure.toFixed(1)), cost.memoryMiB);
+  }
+};
+
 const users = async ({ seconds, only }: Pick<Options, 'seconds' | 'only'>): Promise<void> => {
   const stockade = await start(1);
   const scenarios = await addUsers(stockade, join(directory, 'stockade'));
@@ -388,6 +405,14 @@ program
   .description('how long an index, a rebuild and VACUUM stop the writes of three nodes')
   .option('--rows <n>', 'rows of the table, of 130 bytes each', Number, 10_000_000)
   .action(migrate);
+program
+  .command('imports')
+  .description('CPU time of loading a file, a script and a dump in steps, and how long writes stop')
+  .option('--megabytes <n>', 'size of the database', Number, 1000)
+  .option('--dump-megabytes <n>', 'size of the dump that is applied in steps', Number, 200)
+  .option('--commit <commit>', 'measure this commit instead')
+  .option('--only <regex>', 'run the imports whose names match', '')
+  .action(importing);
 program
   .command('users')
   .description('small reads by 1, 5 and 50 active users, on one node')

@@ -4,6 +4,7 @@ import type { ChildChecks } from '#ipc/child-channel.ts';
 import { fitsRange } from '#ipc/job.ts';
 import { bytes, fields, ignored, kinds, shapeOf, text } from '#json/message-shape.ts';
 import { count, hexDigits } from '#json/shapes.ts';
+import { commandStatementsMax } from '#limits.ts';
 import type { LoadService } from './load-main.ts';
 
 export const loadChecks: ChildChecks<LoadService> = {
@@ -13,6 +14,13 @@ export const loadChecks: ChildChecks<LoadService> = {
     plan: shapeOf(
       kinds([
         fields({ kind: Type.Literal('request'), text }),
+        fields({
+          kind: Type.Literal('write'),
+          parts: Type.Array(bytes, { maxItems: commandStatementsMax }),
+          lines: Type.Array(count(), { maxItems: commandStatementsMax }),
+          lastChange: count(),
+          bytes: count(),
+        }),
         fields({ kind: Type.Enum(['replace', 'extend']), bytes: count() }),
       ]),
     ),

@@ -3,8 +3,11 @@
 import { Upload } from '#db/load/upload.ts';
 import { invariant } from '#invariant.ts';
 import { systemEffects } from '#io/effects.ts';
+import { releaseMemory } from '#io/garbage-collector.ts';
 import { lowerPriority } from '#io/proc.ts';
 import { type ChunkRange, readRange, serveJob } from '#ipc/job.ts';
+import { loadRequestStatementsMax } from '#limits.ts';
+import type { PlanOptions } from '#protocol/backend.ts';
 
 let started: Upload | undefined;
 
@@ -18,10 +21,12 @@ const service = {
     started = new Upload({ dataDirectory, ...systemEffects });
   },
   write: (bytes: Uint8Array) => upload().write(bytes),
-  plan: ({ replace }: { readonly replace: boolean }) => {
-    const plan = upload().plan(replace);
+  plan: (options: PlanOptions) => {
+    const plan = upload().plan(options);
     // A load that holds the write lock keeps its priority: other writes wait for it.
     if (plan.kind === 'replace') lowerPriority();
+    // The other processes of the node are about to need this memory.
+    if (plan.kind === 'write' && plan.lines.length > loadRequestStatementsMax) releaseMemory();
     return plan;
   },
   build: () => upload().build(Date.now()),

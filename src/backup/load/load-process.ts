@@ -60,12 +60,12 @@ export const openLoad = async (
   };
   let workBytes = 0;
   const load: LoadJob = {
-    receive: async (chunks, replace) => {
+    receive: async (chunks, options) => {
       for await (const chunk of joinIntoBlocks(decompressUpload(joinIntoBlocks(chunks)))) {
         await inTime(job.calls.write(chunk));
         workBytes += chunk.length;
       }
-      const plan = await inTime(job.calls.plan({ replace }), workBytes);
+      const plan = await inTime(job.calls.plan(options), workBytes);
       if (plan.kind !== 'request') workBytes = plan.bytes;
       return plan;
     },

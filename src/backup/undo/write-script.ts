@@ -54,7 +54,11 @@ export const writeScript = (
   );
   const { batches } = plan;
   const scriptPath = `${path}.sql`;
-  const { request } = saveAndPlan(scriptPath, scriptText(scriptSteps(plan, schema, engine)), files);
+  const { fitsEntry } = saveAndPlan(
+    scriptPath,
+    scriptText(scriptSteps(plan, schema, engine)),
+    files,
+  );
   files.rename(scriptPath, path);
   return {
     tables: tablesIn(batches).map((table) => ({
@@ -67,7 +71,7 @@ export const writeScript = (
     kept: recorder.kept.count(changed, reversals),
     suggestedColumns: suggestColumns(conflicts, changed, schema),
     staleIndexes,
-    isLongLoad: request === undefined,
+    isLongLoad: !fitsEntry,
   };
 };
 

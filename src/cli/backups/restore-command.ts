@@ -15,6 +15,7 @@ import { invariant } from '#invariant.ts';
 import { followLink, systemFiles } from '#io/file-system.ts';
 import { checkOutput } from '#io/save-output.ts';
 import { describeRestored, withReplay } from './replay-job.ts';
+import { parseResumePoint, restoreInSteps } from './restore-in-steps.ts';
 import {
   clusterOption,
   findStore,
@@ -35,6 +36,12 @@ export const restoreCommand = clientCommand('restore')
   )
   .option('--force', 'confirm that the current data may be replaced')
   .option('--replace', 'a dump replaces the database instead of adding to it')
+  .addOption(
+    new Option('--in-steps', 'apply SQL as a series of writes, while other writes go on').conflicts(
+      ['replace', 'identity'],
+    ),
+  )
+  .option('--resume <POINT>', 'with --in-steps: go on where it has stopped', parseResumePoint)
   .addOption(storeOption)
   .option(
     '--to <TIME>',
@@ -71,6 +78,9 @@ export const restoreCommand = clientCommand('restore')
           : 'specify a file or --store, not both',
       );
     }
+    if (options.inSteps && file === undefined) command.error('--in-steps needs a file of SQL');
+    if (options.resume !== undefined && !options.inSteps)
+      command.error('--resume needs --in-steps');
     const { data, server: named, config, ...credentials } = options;
     const usesOwnStore = (file ?? store) === undefined;
     // Beside a file or --store, --config has always named only the extensions, and not the cluster.
@@ -105,7 +115,8 @@ export const restoreCommand = clientCommand('restore')
       const load = (path: string) => loadFile(client, path);
       if (origin !== undefined) return restoreFrom(origin, load, 'loaded');
       invariant(file !== undefined, 'a restore has a file or an origin');
-      if (identity === undefined) await loadFile(client, file, options.replace);
+      if (options.inSteps) await restoreInSteps(client, file, options.resume);
+      else if (identity === undefined) await loadFile(client, file, options.replace);
       else await withUncompressed(file, readIdentities(resolve(identity), systemFiles), load);
       inform(`${file} is loaded`);
     });

@@ -26,6 +26,7 @@ export interface ApiRequest {
   readonly path: string;
   readonly body?: string | Readable;
   readonly type?: string;
+  readonly idempotencyKey?: string;
   /** The idle timeout; 0 disables it. */
   readonly timeoutMs?: number;
   /** Closes the connection, which fails the request. */
@@ -65,7 +66,7 @@ export class ApiClient {
    * @throws CodedError `unreachable`, `certificate_invalid`
    */
   open(request: ApiRequest): Promise<ApiResponse> {
-    const { method, path, body, type, timeoutMs = idleTimeoutMs, signal } = request;
+    const { method, path, body, type, idempotencyKey, timeoutMs = idleTimeoutMs, signal } = request;
     const { url, authorization } = this.connection;
     const options: RequestOptions = {
       method: method ?? (body === undefined ? 'GET' : 'POST'),
@@ -74,6 +75,7 @@ export class ApiClient {
       signal,
       headers: {
         ...(authorization === undefined ? {} : { authorization }),
+        ...(idempotencyKey === undefined ? {} : { 'idempotency-key': idempotencyKey }),
         ...(body === undefined ? {} : { 'content-type': type ?? 'application/json' }),
       },
     };
@@ -174,7 +176,7 @@ const codeOfStatus = (status: number): ErrorCode => {
 };
 
 const responseError = (status: number, text: string): CodedError => {
-  let parsed: { readonly error?: unknown; readonly code?: unknown; readonly hint?: unknown } = {};
+  let parsed: Readonly<Partial<Record<'error' | 'code' | 'hint' | 'applied', unknown>>> = {};
   try {
     parsed = (JSON.parse(text) as typeof parsed | null) ?? {};
   } catch {
@@ -190,6 +192,9 @@ const responseError = (status: number, text: string): CodedError => {
     message === '' ? `the server responded with status ${status}` : message,
     {
       ...(typeof parsed.hint === 'string' ? { hint: parsed.hint } : {}),
+      ...(parsed.applied === 'no' || parsed.applied === 'unknown'
+        ? { applied: parsed.applied }
+        : {}),
     },
   );
 };

@@ -3,12 +3,15 @@
 import { resolve } from 'node:path';
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
+import { decompressIfGzip } from '#backup/fetch-backup.ts';
 import { requireCompleteFile } from '#backup/incomplete-database.ts';
 import { inform, report } from '#command-line/process-io.ts';
+import { isGzip } from '#db/backup/compression.ts';
 import { CodedError } from '#errors.ts';
 import { openStream } from '#io/file-streams.ts';
 import { systemFiles } from '#io/file-system.ts';
 import { checkOutput, fileError, saveOutput, standardOutput } from '#io/save-output.ts';
+import { payloadBytesMax } from '#limits.ts';
 import { type ApiClient, workTimeoutMs } from './api-client.ts';
 
 const progressIntervalMs = 1000;
@@ -62,7 +65,8 @@ const findLoadError = (response: string): string | undefined => {
   return error ?? results.find((result) => result.error !== undefined)?.error;
 };
 
-const openInput = async (file: string): Promise<{ stream: Readable; bytes: number }> => {
+/** Opens a file, or standard input for `-`, whose size is given as 0. @throws CodedError */
+export const openInput = async (file: string): Promise<{ stream: Readable; bytes: number }> => {
   if (file === '-') return { stream: process.stdin, bytes: 0 };
   await requireCompleteFile(resolve(file));
   if (systemFiles.status(resolve(file))?.kind === 'directory') {
@@ -73,27 +77,113 @@ const openInput = async (file: string): Promise<{ stream: Readable; bytes: numbe
   });
 };
 
-const inputError = (message: string): CodedError =>
+export const inputError = (message: string): CodedError =>
   new CodedError('backup_invalid', message, { hint: 'Nothing was changed. Choose another file.' });
 
+/** What the first bytes of uncompressed input show it to be. Encrypted input is a `file`. */
+export const inputKindOf = (start: Buffer): 'file' | 'undo' | 'sql' => {
+  const text = start.toString('utf8', 0, 64).trimStart();
+  if (/^(?:SQLite format|age-encryption\.org\/)/.test(text)) return 'file';
+  return text.startsWith('-- Written by stockade undo.') ? 'undo' : 'sql';
+};
+
+/** Damaged input counts as a `file`. The server says what is wrong with it. */
+const kindOfHead = async (head: readonly Buffer[]) => {
+  const [start] = await Readable.from(decompressIfGzip(Readable.from(head)))
+    .take(1)
+    .toArray()
+    .catch(() => []);
+  return start instanceof Buffer ? inputKindOf(start) : 'file';
+};
+
+/** Longer input is not kept for a second attempt: as SQL text, it would not fit one write. */
+const headBytesMax = payloadBytesMax + mib;
+
+/** For each byte of the database and the text, on three nodes that share two cores. */
+const lockSecondsPerGb = 300;
+
+/** Usual for a dump. */
+const gzipExpansion = 5;
+
+const warnOfLock = async (client: ApiClient, textBytes: number, isUndo: boolean): Promise<void> => {
+  const query = encodeURIComponent(
+    'SELECT page_count * page_size FROM pragma_page_count, pragma_page_size',
+  );
+  // The user may lack the permission `query`.
+  const response = await client.request({ path: `/db/query?q=${query}` }).catch(() => '');
+  const databaseBytes = Number(/"values":\[\[(\d+)/.exec(response)?.[1]);
+  const duration = (bytes: number): string => {
+    const seconds = Math.ceil((lockSecondsPerGb * bytes) / 1e9);
+    return seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} minutes`;
+  };
+  const estimate = Number.isNaN(databaseBytes)
+    ? `${duration(1e9)} for each GB of the database and the text`
+    : duration(databaseBytes + textBytes);
+  inform(
+    `warning: this text runs on a copy of the database. Writes will stop for about ${estimate}.`,
+  );
+  if (!isUndo)
+    inform(
+      'To keep them running, give up all or nothing: stockade restore FILE --force --in-steps',
+    );
+};
+
 /**
- * Sends a database file or SQL text, gzipped or not, to `/db/load`; `-` is standard input.
+ * Sends a database file or SQL text, gzipped or not, to `/db/load`; `-` is standard input. Warns
+ * before a load that stops other writes.
  *
  * @param replace a dump replaces the database instead of adding to it
  * @throws CodedError the server's error, or `bad_request` if a statement failed
  */
 export const loadFile = async (client: ApiClient, file: string, replace = false): Promise<void> => {
   const { stream, bytes } = await openInput(file);
-  let sentBytes = 0;
+  const head: Buffer[] = [];
+  let headBytes = 0;
   async function* chunks(): AsyncGenerator<Buffer> {
-    for await (const chunk of stream as AsyncIterable<Buffer>) {
-      sentBytes += chunk.length;
-      yield chunk;
+    yield* head;
+    if (headBytes > headBytesMax) yield* stream;
+  }
+  try {
+    for await (const chunk of stream.iterator({ destroyOnReturn: false })) {
+      head.push(chunk);
+      headBytes += chunk.length;
+      if (headBytes > headBytesMax) break;
     }
     // The server would accept it as SQL text without statements.
-    if (sentBytes === 0) throw inputError(`${file} is empty`);
+    if (headBytes === 0) throw inputError(`${file} is empty`);
+    const send = (query: string) => upload(client, `/db/load${query}`, chunks(), bytes);
+    const kind = await kindOfHead(head);
+    if (replace || kind === 'file') return await send(replace ? '?replace' : '');
+    try {
+      if (headBytes <= headBytesMax) return await send('?plan=write');
+    } catch (error) {
+      if (!(error instanceof CodedError) || error.code !== 'statement_too_expensive') throw error;
+      if (error.details.applied !== 'no') throw error;
+      inform(error.message);
+    }
+    const expansion = isGzip(head[0] ?? Buffer.of()) ? gzipExpansion : 1;
+    await warnOfLock(client, expansion * Math.max(bytes, headBytes), kind === 'undo');
+    await send('?plan=copy');
+  } catch (error) {
+    const { syscall, path } = (stream.errored ?? {}) as NodeJS.ErrnoException;
+    throw syscall === 'open' ? fileError(path ?? file, stream.errored) : error;
+  } finally {
+    stream.destroy();
   }
-  const body = Readable.from(chunks(), { objectMode: false });
+};
+
+/** @param bytes the size for progress reports; 0 if it is not known */
+const upload = async (
+  client: ApiClient,
+  path: string,
+  chunks: AsyncIterable<Buffer>,
+  bytes: number,
+): Promise<void> => {
+  let sentBytes = 0;
+  const body = Readable.from(chunks, { objectMode: false }).map((chunk: Buffer) => {
+    sentBytes += chunk.length;
+    return chunk;
+  });
   const total = bytes > 0 ? ` of ${formatBytes(bytes)}` : '';
   let waitedSeconds = 0;
   const progress = setInterval(() => {
@@ -106,20 +196,14 @@ export const loadFile = async (client: ApiClient, file: string, replace = false)
   }, progressIntervalMs);
   let response: string;
   try {
-    const path = replace ? '/db/load?replace' : '/db/load';
     const type = 'application/octet-stream';
     const reply = await client.openSuccessful({ method: 'POST', path, body, type, timeoutMs: 0 });
     response = await text(reply.body);
     const warning = reply.body.headers['x-stockade-warning'];
     if (typeof warning === 'string') report(warning.slice(0, messageCharactersMax));
-  } catch (error) {
-    if (body.errored instanceof CodedError) throw body.errored;
-    const { syscall, path } = (stream.errored ?? {}) as NodeJS.ErrnoException;
-    throw syscall === 'open' ? fileError(path ?? file, stream.errored) : error;
   } finally {
     clearInterval(progress);
     body.destroy();
-    stream.destroy();
   }
   const failure = findLoadError(response)?.slice(0, messageCharactersMax);
   if (failure === undefined) return;

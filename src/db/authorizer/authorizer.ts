@@ -339,7 +339,8 @@ export class Authorizer {
   }
 }
 
-const indexLiteralsOf = (schema: readonly SchemaObject[]): readonly string[] => {
+/** The distinct literals in the definitions of indexes. */
+export const indexLiteralsOf = (schema: readonly SchemaObject[]): readonly string[] => {
   const indexes = schema.filter(({ type }) => type === 'index');
   return [...new Set(indexes.flatMap(({ sql }) => literalsOf(sql)))];
 };

@@ -1,8 +1,8 @@
 // Splits a stream of SQL text into statements. Memory use follows the longest statement, not the
 // script. The split is not a security boundary: see `ScriptRunner.#executeOne`.
 import { isUtf8 } from 'node:buffer';
-import { CodedError, type ErrorCode } from '#errors.ts';
 import { dumpStatementBytesMax } from '#limits.ts';
+import { scriptError } from '#protocol/load-errors.ts';
 import { keywordOf, type Token, tokenFrom, tokensOf } from '#sql/tokenizer.ts';
 
 export interface ScriptStatement {
@@ -13,22 +13,6 @@ export interface ScriptStatement {
   /** False for a last statement without a semicolon. */
   readonly terminated: boolean;
 }
-
-/** SQLite's messages may quote a value of any length. */
-const reasonCharactersMax = 300;
-
-/** The error for a script that fails on `line`, counted from 1. Nothing has been applied. */
-export const scriptError = (
-  line: number,
-  reason: string,
-  code: ErrorCode = 'bad_request',
-): CodedError => {
-  const excerpt = reason.slice(0, reasonCharactersMax).replaceAll(/\p{Cc}/gu, ' ');
-  return new CodedError(code, `line ${line} of the SQL text: ${excerpt}`, {
-    hint: 'Nothing was changed.',
-    applied: 'no',
-  });
-};
 
 /** The first `count` tokens, without reading the rest of a long statement. */
 export const leadingTokens = (text: string, count: number): readonly Token[] => {

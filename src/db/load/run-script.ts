@@ -7,11 +7,12 @@ import { SchemaDb } from '#db/authorizer/schema-database.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
+import { scriptError } from '#protocol/load-errors.ts';
 import { foldCase, quoteName, quoteString } from '#sql/names.ts';
 import { parseUserText } from '#sql/statement-text.ts';
 import { keywordOf } from '#sql/tokenizer.ts';
-import { classifyStatement, type VirtualRow } from './plan-script.ts';
-import { leadingTokens, type ScriptStatement, scriptError } from './read-script.ts';
+import { leadingTokens, type ScriptStatement } from './read-script.ts';
+import { classifyStatement, type VirtualRow } from './scan-script.ts';
 
 export interface ScriptOptions {
   /** See `ScriptPlan`. */
@@ -217,7 +218,7 @@ class ScriptRunner {
 }
 
 /** False for a statement that is accepted without effect. @throws CodedError `statement_refused` */
-const mustRun = (text: string, verb: string, line: number): boolean => {
+export const mustRun = (text: string, verb: string, line: number): boolean => {
   if (allowedVerb.test(verb)) return true;
   const tokens = leadingTokens(text, 4);
   // Every loaded database is vacuumed.

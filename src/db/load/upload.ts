@@ -2,22 +2,29 @@
 // file that is made from it.
 
 import { join } from 'node:path';
+import { indexLiteralsOf } from '#db/authorizer/authorizer.ts';
 import { removeBackupFile } from '#db/backup/backup-path.ts';
 import { copyDatabase } from '#db/snapshot/copy-database.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
+import { openEngine } from '#db/sqlite/connection.ts';
 import { formatWriteResult } from '#db/sqlite/results.ts';
+import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { recordedSettings } from '#db/storage/cluster-settings.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { ensureEmptyDirectory, uploadsDirectory } from '#db/storage/generations.ts';
 import { PositionStore } from '#db/storage/position.ts';
+import { busyTimeoutMs } from '#db/storage/write-ahead-log.ts';
 import { CodedError } from '#errors.ts';
 import type { OpenFile } from '#io/file-system.ts';
 import { dropFile, readChunks, withPeriodicSync } from '#io/large-file.ts';
 import type { FileEffects } from '#io/write-file-atomically.ts';
+import type { PlanOptions, WritePlan } from '#protocol/backend.ts';
 import { type ConvertedFile, convertFile, dropInternalTables } from './convert-file.ts';
-import { planScript, type ScriptPlan } from './plan-script.ts';
+import { planScript } from './plan-script.ts';
+import { planWrite } from './plan-write.ts';
 import { readScript, type ScriptStatement } from './read-script.ts';
 import { runScript } from './run-script.ts';
+import type { ScriptPlan } from './scan-script.ts';
 
 export interface UploadOptions extends FileEffects {
   readonly dataDirectory: string;
@@ -26,8 +33,8 @@ export interface UploadOptions extends FileEffects {
 /** How the input is loaded; see docs/internals/formats/load.md. */
 export type UploadPlan =
   | { readonly kind: 'request'; readonly text: string }
-  /** `bytes`: how much data the build has to go through. */
-  | { readonly kind: 'replace' | 'extend'; readonly bytes: number };
+  /** `bytes`: how much data a build has to go through. */
+  | ((WritePlan | { readonly kind: 'replace' | 'extend' }) & { readonly bytes: number });
 
 export interface BuiltFile extends ConvertedFile {
   /** The applied index of the database that it extends; 0 if it replaces the database. */
@@ -51,6 +58,11 @@ const failedDumpEnd = 'ROLLBACK; -- due to errors';
 
 const badRequest = (message: string, hint: string): CodedError =>
   new CodedError('bad_request', message, { hint, applied: 'no' });
+
+const readIndexLiterals = (database: string): readonly string[] => {
+  using engine = openEngine(database, { readonly: true, busyTimeoutMs });
+  return indexLiteralsOf(objectsOf(engine));
+};
 
 /**
  * Call `write` for all input, then `plan` unless it is known to be a database file, then `build`.
@@ -90,11 +102,8 @@ export class Upload {
     this.#bytes = end;
   }
 
-  /**
-   * @param replace SQL text starts from an empty database
-   * @throws CodedError `bad_request`
-   */
-  plan(replace: boolean): UploadPlan {
+  /** @throws CodedError `bad_request`, `statement_refused` */
+  plan({ replace, plan, valuesMax }: PlanOptions): UploadPlan {
     const bytes = this.#bytes;
     if (this.#peek(0).startsWith(databaseMagic)) return { kind: 'replace', bytes };
     if (this.#peek(0).startsWith('age-encryption.org/')) {
@@ -119,13 +128,25 @@ export class Upload {
         'Only a database file, or a dump with BEGIN and COMMIT, can replace the database.',
       );
     }
-    if (script.request !== undefined) {
+    if (script.request !== undefined && plan !== 'step' && plan !== 'copy') {
       // rqlite returns one empty result for blank text, and none for an empty body.
       return { kind: 'request', text: script.request || (bytes > 0 ? ' ' : '') };
     }
     const { dataDirectory, files } = this.#options;
-    const current = files.status(currentDatabaseFiles(dataDirectory, files).database);
-    return { kind: 'extend', bytes: bytes + (current?.bytes ?? 0) };
+    const { database } = currentDatabaseFiles(dataDirectory, files);
+    const write =
+      script.fitsEntry && plan !== 'copy'
+        ? planWrite([...this.#statements()], {
+            // Only the sender of a step has seen the whole script.
+            isDump: script.isDump && plan !== 'step',
+            indexLiterals: readIndexLiterals(database),
+            valuesMax,
+          })
+        : undefined;
+    return {
+      ...(write ?? { kind: 'extend' }),
+      bytes: bytes + (files.status(database)?.bytes ?? 0),
+    };
   }
 
   /** @throws CodedError `bad_request`, `statement_refused`, `disk_full`; MachineError */

@@ -4,13 +4,13 @@ import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import { socketIdleMsMin } from '#http/limits.ts';
-import { empty, redirected, results, textOf } from '#http/openapi/schemas.ts';
+import { empty, idempotencyHeader, redirected, results, textOf } from '#http/openapi/schemas.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import { querySchema } from '#http/query-parameters.ts';
 import type { DataResult } from '#http/service/data-request.ts';
 import { load } from '#http/service/load.ts';
 import { redirectTo, remoteLeaderUrl, setServedBy, waitForLeader } from './replies.ts';
-import { sendResults } from './statements.ts';
+import { idempotencyKeyOf, sendResults } from './statements.ts';
 
 const fileLoadErrors = [
   'body_too_large',
@@ -44,11 +44,12 @@ export const loadRoutes: FastifyPluginAsyncTypebox = async (app) => {
       mutates: true,
       streamsBody: true,
       rawBody: fileBody,
-      errors: fileLoadErrors,
+      errors: [...fileLoadErrors, 'key_reused', 'schema_changed'],
     },
     schema: {
       summary: 'Replaces the database with a file, or runs SQL text on it.',
-      querystring: querySchema('timings', 'pretty', 'redirect', 'replace', 'timeout'),
+      querystring: querySchema('timings', 'pretty', 'redirect', 'replace', 'plan', 'timeout'),
+      headers: idempotencyHeader,
       response: { 200: results, 301: redirected },
     },
     handler: loadDatabase,
@@ -74,7 +75,7 @@ export const loadRoutes: FastifyPluginAsyncTypebox = async (app) => {
 };
 
 const loadDatabase = async (request: FastifyRequest, reply: FastifyReply): Promise<void> => {
-  if (request.headers['idempotency-key'] !== undefined) {
+  if (idempotencyKeyOf(request) !== undefined && request.state.parameters.plan !== 'step') {
     throw new CodedError(
       'bad_request',
       'A load cannot be deduplicated; send it without an Idempotency-Key',
@@ -113,9 +114,10 @@ const loadBody = async (
   reply: FastifyReply,
   replace: boolean,
 ): Promise<DataResult> => {
-  const { timings, timeoutMs } = request.state.parameters;
+  const { plan, timings, timeoutMs } = request.state.parameters;
   try {
-    const options = { replace, timings, timeoutMs };
+    const idempotencyKey = idempotencyKeyOf(request);
+    const options = { replace, plan, timings, timeoutMs, idempotencyKey };
     const { services } = request.server;
     const result = await load(services, callerOf(request), readBody(request), options);
     if (result.warning !== '') {

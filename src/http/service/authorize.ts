@@ -23,7 +23,7 @@ import type {
   ResultColumn,
 } from '#protocol/authorization.ts';
 import type { Sql, Statement } from '#protocol/command.ts';
-import { Pace, type Sliced } from '#protocol/sliced.ts';
+import { itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
 import { usesDbstat, withReadableTables } from '#sql/dbstat.ts';
 import { parameterize } from '#sql/parameterize.ts';
 import { AuthorizationCache, dependsOnOrder, type UserResults } from './authorization-cache.ts';
@@ -159,19 +159,17 @@ export class RequestAuthorizer {
   ): Promise<Analysis> {
     const { generation } = this.#backend.view;
     this.misses += 1;
+    let inOrder: Sql | undefined;
     if (!skipsCache(options)) {
       const reply = await this.#askReader(running, { texts, statements }, options);
       const { schemaIndex, authorizations: results } = reply;
       if (generation === this.#backend.view.generation) own.store(texts, options, reply);
       if (!results.some(dependsOnOrder) || isInOrder({ texts, statements }))
         return { texts, statements, schemaIndex, results };
+      inOrder = await inSlices(running.caller.user, inOrderOfUse({ texts, statements }));
+      if (isDeepStrictEqual(inOrder.texts, texts)) return { ...inOrder, schemaIndex, results };
     }
-    // A text that is repeated after DDL may mean something else there, for example because of a new
-    // trigger. So it is authorized at each occurrence.
-    const inOrder = {
-      texts: statements.map(({ text }) => texts[text] ?? ''),
-      statements: statements.map((statement, text) => ({ ...statement, text })),
-    };
+    inOrder ??= await inSlices(running.caller.user, inOrderOfUse({ texts, statements }));
     const { schemaIndex, authorizations } = await this.#askReader(running, inOrder, options);
     return { ...inOrder, schemaIndex, results: authorizations };
   }
@@ -267,6 +265,32 @@ function* withParameters(
   }
   if (!statements.some(hasValues)) return undefined;
   return { texts: table.texts, statements };
+}
+
+/** One statement, which cannot change what a later one means. */
+const singleDataChange = /^\s*(?:INSERT|REPLACE|UPDATE|DELETE)\s[^;]*$/i;
+
+/**
+ * A text that is repeated after DDL may mean something else there, for example because of a new
+ * trigger. So it is listed again, unless only data changes lie between its occurrences.
+ */
+function* inOrderOfUse(sql: Sql): Sliced<Sql> {
+  const texts: string[] = [];
+  const statements: Statement[] = [];
+  const listed = new Map<number, number>();
+  const pace = new Pace();
+  for (const statement of sql.statements) {
+    let index = listed.get(statement.text);
+    const text = index === undefined ? (sql.texts[statement.text] ?? '') : '';
+    if (pace.isDue(itemsOfText(text))) yield;
+    if (index === undefined) {
+      index = texts.push(text) - 1;
+      if (singleDataChange.test(text)) listed.set(statement.text, index);
+      else listed.clear();
+    }
+    statements.push(index === statement.text ? statement : { ...statement, text: index });
+  }
+  return { texts, statements };
 }
 
 const isInOrder = ({ texts, statements }: Sql): boolean =>

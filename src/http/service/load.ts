@@ -1,14 +1,15 @@
-// Loads a database file or SQL text, on whichever node received it. Short text becomes one ordinary
-// write. Everything else becomes a database file, which is replicated in chunks and then replaces
-// the database. See docs/internals/formats/load.md.
+// Loads a database file or SQL text, on whichever node received it. Text that fits a log entry
+// becomes one ordinary write. Everything else becomes a database file, which is replicated in
+// chunks and then replaces the database. See docs/internals/formats/load.md.
 
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CodedError, type ErrorCode } from '#errors.ts';
+import { CodedError } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
 import { accessCheckMs, loadRetryMs, loadRetryMsMax, loadStepDeadlineMs } from '#http/limits.ts';
-import { loadBytesPerMsMin, requestTimeoutMs } from '#limits.ts';
-import type { LoadableFile, LoadJob } from '#protocol/backend.ts';
+import { accountBytesMax, loadBytesPerMsMin, requestTimeoutMs } from '#limits.ts';
+import type { LoadableFile, LoadJob, PlanOptions } from '#protocol/backend.ts';
+import { transientLoadErrors } from '#protocol/load-errors.ts';
 import {
   type LoadStep,
   loadChunkBytesMax,
@@ -19,10 +20,11 @@ import { renderBits } from '#protocol/outcome.ts';
 import { type Caller, checkAccess } from './caller.ts';
 import { type DataResult, defaultOptions } from './data-request.ts';
 import type { DataService } from './data-service.ts';
+import { runWrite, WriteRefused } from './load-write.ts';
 
-export interface LoadOptions {
-  /** SQL text replaces the database, as a file does, instead of adding to it. */
-  readonly replace: boolean;
+export interface LoadOptions extends Omit<PlanOptions, 'valuesMax'> {
+  /** Only with the plan `step`. */
+  readonly idempotencyKey?: string | undefined;
   readonly timings: boolean;
   /** How long to wait for another load on this node. */
   readonly timeoutMs: number;
@@ -33,6 +35,9 @@ interface LoadServices {
   readonly data: DataService;
   readonly nowMs: () => number;
 }
+
+/** What a parameter takes of the memory account. Beside a whole script, the node holds more. */
+const accountBytesPerValue = { step: 24, script: 64 };
 
 const stepOptions = { ...defaultOptions, timeoutMs: loadStepDeadlineMs };
 
@@ -50,16 +55,38 @@ export const load = async (
     if (caller.principal()?.may('load') !== true) void job.release();
   }, accessCheckMs);
   try {
-    const plan = await job.receive(body, options.replace);
+    const accountBytes = caller.charge?.accountBytes ?? accountBytesMax;
+    const valueBytes = accountBytesPerValue[options.plan === 'step' ? 'step' : 'script'];
+    const plan = await job.receive(body, {
+      replace: options.replace,
+      plan: options.plan,
+      valuesMax: Math.floor(accountBytes / valueBytes),
+    });
     if (plan.kind === 'request') {
       await job.release();
       return await runText(data, caller, plan.text, options.timings);
+    }
+    const mayCopy = options.plan !== 'write' && options.plan !== 'step';
+    if (plan.kind === 'write') {
+      const key = options.idempotencyKey ?? `load-${randomBytes(loadIdBytes).toString('hex')}`;
+      try {
+        return await runWrite(services, caller, plan, key);
+      } catch (error) {
+        if (!(error instanceof WriteRefused) || options.plan === 'step') throw error;
+        if (!mayCopy) throw needsCopy(error.message);
+      }
+    }
+    if (plan.kind === 'extend' && !mayCopy)
+      throw needsCopy('it is too long, or holds the storage of a virtual table');
+    if (plan.kind === 'replace' && options.plan === 'step') {
+      const message = 'A step cannot replace the database; send SQL text, without replace';
+      throw new CodedError('bad_request', message, { applied: 'no' });
     }
     const replication = new LoadReplication(caller, nowMs, (step) =>
       data.run(caller, { kind: 'load-step', step }, stepOptions),
     );
     const file =
-      plan.kind === 'extend'
+      plan.kind !== 'replace'
         ? await replication.withWriteLock(async (index) => {
             if (await backend.whenApplied(index, loadStepDeadlineMs)) return job.build();
             const message = 'This node is behind the leader; send the load to the leader';
@@ -79,6 +106,11 @@ export const load = async (
     await job.release();
   }
 };
+
+const needsCopy = (reason: string): CodedError =>
+  new CodedError('statement_too_expensive', `The SQL text cannot run as one write: ${reason}`, {
+    applied: 'no',
+  });
 
 const openJob = async ({ backend, nowMs }: LoadServices, waitMs: number): Promise<LoadJob> => {
   const untilMs = nowMs() + Math.min(waitMs, requestTimeoutMs / 2);
@@ -115,19 +147,6 @@ const runText = async (
     throw new CodedError('result_lost', message, { hint, applied: 'unknown' });
   }
 };
-
-/** Steps are idempotent, so they are retried after these. A load survives a change of leader. */
-const transientErrors: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
-  'no_leader',
-  'not_leader',
-  'leadership_lost',
-  'unreachable',
-  'queue_full',
-  'not_ready',
-  'result_lost',
-  'timeout',
-  'internal',
-]);
 
 /** Puts the steps of one load into the log. */
 export class LoadReplication {
@@ -203,7 +222,7 @@ export class LoadReplication {
     for (let isRetry = false; ; isRetry = true) {
       const result = await this.#propose(step).catch((error: unknown) => {
         if (!(error instanceof CodedError)) throw error;
-        if (transientErrors.has(error.code) && this.#nowMs() < untilMs) return undefined;
+        if (transientLoadErrors.has(error.code) && this.#nowMs() < untilMs) return undefined;
         throw new CodedError(error.code, error.message, { applied: isLast ? 'unknown' : 'no' });
       });
       if (result?.error === '') return result;

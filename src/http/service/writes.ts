@@ -6,6 +6,8 @@ import { CodedError } from '#errors.ts';
 import type { Backend } from '#http/backend.ts';
 import { loadStepDeadlineMs, proposeDeadlineMs, vacuumDeadlineMs } from '#http/limits.ts';
 import { inSlices } from '#http/time-slices.ts';
+import { releaseMemory } from '#io/garbage-collector.ts';
+import { loadRequestStatementsMax } from '#limits.ts';
 import type { Idempotency, WriteOrigin } from '#protocol/command.ts';
 import { encodeCommandSliced } from '#protocol/command-codec.ts';
 import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
@@ -43,6 +45,8 @@ export const write = async (
     key === undefined ? undefined : await inSlices(caller.user, idempotencyOf(running, key));
   const encoding = commandOf(caller, sql, request, idempotency);
   const command = encoding instanceof Promise ? await encoding : encoding;
+  // The writer is about to need the memory that encoding a long script has left behind.
+  if (request.kind === 'load' && sql.statements.length > loadRequestStatementsMax) releaseMemory();
   const { long, userTimeoutMs, dbTimeoutMs } = timeoutsOf(running, sql, running.enter('proposed'));
   const startedMs = running.elapsedMs;
   const reply = await backend.propose({
@@ -73,6 +77,9 @@ export const write = async (
   return vacuumed;
 };
 
+/** Begins the only `error` of a write after which all its statements are applied. */
+export const vacuumFailure = 'the request was applied, but its VACUUM may not have run';
+
 /** VACUUM replaces the database file, so it is an entry of its own, after the request's. */
 const vacuum = async (
   backend: Backend,
@@ -90,7 +97,7 @@ const vacuum = async (
     deadlineMs: vacuumDeadlineMs,
   });
   if (reply.kind !== 'refused') return { ...result, raftIndex: reply.index };
-  const error = `the request was applied, but its VACUUM may not have run: ${reply.message}`;
+  const error = `${vacuumFailure}: ${reply.message}`;
   return { ...result, error: result.error || error };
 };
 

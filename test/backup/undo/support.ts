@@ -10,7 +10,6 @@ import { noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { columnsOf, objectsOf, tablesOf } from '#db/sqlite/schema-objects.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { messageOf } from '#errors.ts';
-import { loadRequestBytesMax } from '#limits.ts';
 import { quoteName } from '#sql/names.ts';
 import { ArchivedDatabase, startSqlite } from '#test/backup/support.ts';
 import { stepsOf } from '#test/db/load/support.ts';
@@ -61,11 +60,14 @@ export class Incident extends ArchivedDatabase {
 
   /** Loads a script as a node does. Returns the error, or an empty string. */
   async apply(script: string, kind: (typeof loadKinds)[number] = 'short'): Promise<string> {
-    const padding = kind === 'long' ? `SELECT /*${' '.repeat(loadRequestBytesMax)}*/ 1;` : '';
     const upload = new Upload({ dataDirectory: this.directory, ...effects });
     try {
-      upload.write(Buffer.from(script + padding));
-      const plan = upload.plan(false);
+      upload.write(Buffer.from(script));
+      const plan = upload.plan({
+        replace: false,
+        plan: kind === 'long' ? 'copy' : undefined,
+        valuesMax: 0,
+      });
       assert.equal(plan.kind, kind === 'short' ? 'request' : 'extend');
       if (plan.kind === 'request') return this.#applyRequest(plan.text);
       const built = await upload.build(this.clock.wallMs()).catch(messageOf);

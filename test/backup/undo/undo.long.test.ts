@@ -218,7 +218,7 @@ test('an undo passes checkpoints and a VACUUM, keeps counters, and can be undone
 });
 
 test('a delete of 100,000 rows is a long load, which fails as a whole if a key was taken', async (t) => {
-  const fill = `${withNumbers(100_000)} INSERT INTO customer SELECT i + 2, i, hex(randomblob(20)) FROM n`;
+  const fill = `${withNumbers(100_000)} INSERT INTO customer SELECT i + 2, i, hex(randomblob(80)) FROM n`;
   const incident = await Incident.open(t, shop, fill);
   const before = incident.state();
   const index = incident.writeAs('thief', 'DELETE FROM customer');

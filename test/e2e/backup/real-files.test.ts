@@ -236,7 +236,7 @@ test('a 6 MB statement and a request of 20,000 statements pass the default limit
 
 const manyRows = 'INSERT INTO busy VALUES(0);\n'.repeat(loadRequestStatementsMax);
 
-test('writes to the same table during a long dump all succeed, and none is lost', async () => {
+test('writes to the same table during a dump on a copy all succeed, and none is lost', async () => {
   await cluster.execute(follower, ['CREATE TABLE busy(n)']);
   let isLoading = true;
   let written = 0;
@@ -247,7 +247,7 @@ test('writes to the same table during a long dump all succeed, and none is lost'
       await setTimeout(50);
     }
   };
-  const loading = load(dump(manyRows)).finally(() => {
+  const loading = load(dump(manyRows), '?plan=copy').finally(() => {
     isLoading = false;
   });
   await Promise.all([loading, ...[0, 1, 2].map(write)]);

@@ -1,0 +1,212 @@
+// `stockade restore --in-steps`: applies SQL text of any size as a series of ordinary writes. Each
+// has an idempotency key, so a step whose response was lost can be sent again.
+
+import { resolve } from 'node:path';
+import { InvalidArgumentError } from '@commander-js/extra-typings';
+import { decompressBackup } from '#backup/fetch-backup.ts';
+import type { ApiClient } from '#cli/client/api-client.ts';
+import { inputError, inputKindOf, openInput } from '#cli/client/transfer.ts';
+import { inform, listenForStop, type StopRequest } from '#command-line/process-io.ts';
+import { isGzip } from '#db/backup/compression.ts';
+import { readScript } from '#db/load/read-script.ts';
+import { scanScript } from '#db/load/scan-script.ts';
+import { CodedError, type ErrorCode, toCodedError } from '#errors.ts';
+import { readStart, systemErrorCode, systemFiles } from '#io/file-system.ts';
+import { readChunks } from '#io/large-file.ts';
+import { cryptoRandom } from '#io/random.ts';
+import { saveOutput } from '#io/save-output.ts';
+import { withTimeout } from '#io/timers.ts';
+import { idempotencyRetentionMs } from '#limits.ts';
+import { parseScriptError, scriptError, transientLoadErrors } from '#protocol/load-errors.ts';
+import { tokensOf } from '#sql/tokenizer.ts';
+import { type Step, stepsOf } from './script-steps.ts';
+import { withTemporaryFile } from './verified-download.ts';
+
+/** Where an import goes on: the value of `--resume`. */
+export interface ResumePoint {
+  /** The statements that are applied. */
+  readonly applied: number;
+  /** If later steps may be applied too: what their keys begin with, and when the first was sent. */
+  readonly run?: { readonly id: string; readonly sentMs: number };
+}
+
+/** Parses `--resume`. */
+export const parseResumePoint = (text: string): ResumePoint => {
+  const [, applied, id, time = ''] = /^(\d{1,15})(?:-([\da-f]{16})-([\da-z]+))?$/.exec(text) ?? [];
+  if (applied === undefined)
+    throw new InvalidArgumentError('Expected what restore --in-steps has printed.');
+  const run = id === undefined ? undefined : { id, sentMs: Number.parseInt(time, 36) };
+  return { applied: Number(applied), ...(run && { run }) };
+};
+
+const describePoint = ({ applied, run }: ResumePoint): string =>
+  `--resume ${applied}${run === undefined ? '' : `-${run.id}-${run.sentMs.toString(36)}`}`;
+
+/** A step is sent again only for this long, well within the time that the cluster keeps its key. */
+const repeatMsMax = idempotencyRetentionMs / 2;
+const retryMs = 500;
+/** A step is given up this long after its first failure. */
+const retryMsMax = 60_000;
+const progressIntervalMs = 1000;
+
+/** The node may be restarting, or another load may be running. */
+const isTransient = (code: ErrorCode): boolean =>
+  transientLoadErrors.has(code) || code === 'shutting_down' || code === 'database_locked';
+
+/**
+ * Reads all of `file` before it applies anything. It may be gzipped; `-` is standard input.
+ *
+ * @throws CodedError whose hint says what has been applied, and how to go on
+ */
+export const restoreInSteps = (
+  client: ApiClient,
+  file: string,
+  from: ResumePoint = { applied: 0 },
+): Promise<void> =>
+  withPlainFile(file, async (path) => {
+    requireSteppable(file, readStart(path, 64, systemFiles));
+    using input = systemFiles.open(path, 'read');
+    const script = () => readScript(readChunks(input, input.status().bytes));
+    inform(`checking ${file}`);
+    const { isDump, shadowLine } = scanScript(script(), endsInToken);
+    if (shadowLine !== undefined) throw scriptError(shadowLine, shadowReason, 'statement_refused');
+    let total = 0;
+    for (const { end } of stepsOf(script(), isDump)) total = end;
+    if (from.applied > total)
+      throw new CodedError('usage', `--resume is beyond the ${total} statements of ${file}`);
+    await applySteps(client, stepsOf(script(), isDump, from.applied), from, total);
+  });
+
+/** A last statement that is cut off elsewhere fails with its step. */
+const endsInToken = (text: string): boolean => tokensOf(text).at(-1)?.kind === 'illegal';
+
+const shadowReason =
+  'no ordinary write can fill the storage of a virtual table; load this file without --in-steps';
+
+/** The text is read several times, so a stream or a gzip file is first saved. */
+const withPlainFile = async (file: string, work: (path: string) => Promise<void>) => {
+  const { stream } = await openInput(file);
+  const path = resolve(file);
+  const isRegular = file !== '-' && systemFiles.status(path)?.kind === 'file';
+  if (!isRegular || isGzip(readStart(path, 2, systemFiles))) {
+    return withTemporaryFile(async (copy) => {
+      await saveOutput(copy, decompressBackup(stream));
+      await work(copy);
+    });
+  }
+  stream.destroy();
+  return work(path);
+};
+
+const requireSteppable = (file: string, start: Buffer): void => {
+  if (start.length === 0) throw inputError(`${file} is empty`);
+  const kind = inputKindOf(start);
+  if (kind === 'sql') return;
+  const message =
+    kind === 'undo'
+      ? `${file} is from stockade undo, and is right only if all of it is applied at once`
+      : `${file} is not SQL text`;
+  throw new CodedError('usage', message, {
+    hint: 'Nothing was changed. Load it without --in-steps.',
+  });
+};
+
+const applySteps = async (
+  client: ApiClient,
+  steps: Iterable<Step>,
+  from: ResumePoint,
+  total: number,
+): Promise<void> => {
+  const id = from.run?.id ?? Buffer.from(cryptoRandom.bytes(8)).toString('hex');
+  const stop = listenForStop();
+  let reportedMs = 0;
+  for (const step of steps) {
+    const earlier = step.start === from.applied ? from.run : undefined;
+    const run = earlier ?? { id, sentMs: Date.now() };
+    // With this, the import can go on even if the command is killed.
+    if (Date.now() - reportedMs >= progressIntervalMs) {
+      reportedMs = Date.now();
+      const point = describePoint({ applied: step.start, run });
+      inform(`applied: ${step.start} of ${total} statements (${point})`);
+    }
+    if (step.statements.length > 0)
+      await applyStep(client, step, run, from.run !== undefined, stop);
+  }
+};
+
+/** @param wasSent an earlier run of the command may have sent it */
+const applyStep = async (
+  client: ApiClient,
+  step: Step,
+  run: NonNullable<ResumePoint['run']>,
+  wasSent: boolean,
+  stop: StopRequest,
+): Promise<void> => {
+  const request = {
+    path: '/db/load?plan=step',
+    body: `${step.statements.map(({ text }) => text).join(';\n')}\n;`,
+    type: 'text/plain',
+    idempotencyKey: `restore-${run.id}-${step.start}`,
+  };
+  let mayBeApplied = wasSent;
+  let untilMs: number | undefined;
+  const fail = (error: CodedError) => stoppedAt(step, error, mayBeApplied ? run : undefined);
+  for (;;) {
+    if (stop.isRequested()) throw fail(new CodedError('killed', 'the import was interrupted'));
+    if (Date.now() - run.sentMs > repeatMsMax)
+      throw fail(new CodedError('safety_check', 'it is too late to repeat this step safely'));
+    try {
+      await client.request(request);
+      return;
+    } catch (thrown) {
+      const error = toCodedError(thrown);
+      const failure = parseScriptError(error.message);
+      // A repeated step gets the outcome of its first run, so this is certain.
+      if (failure !== undefined)
+        throw stoppedAt(step, scriptError(lineIn(step, failure.line), failure.reason, error.code));
+      mayBeApplied ||= leavesDoubt(error);
+      if (!isTransient(error.code) || Date.now() > (untilMs ?? Infinity)) throw fail(error);
+      if (untilMs === undefined) inform(`${error.message}; trying again`);
+      untilMs ??= Date.now() + retryMsMax;
+      await withTimeout(stop.requested, retryMs, undefined);
+    }
+  }
+};
+
+const leavesDoubt = ({ code, details }: CodedError): boolean => {
+  if (code === 'key_reused') return true;
+  if (details.applied !== undefined) return details.applied !== 'no';
+  return isTransient(code) && systemErrorCode(details.cause) !== 'ECONNREFUSED';
+};
+
+/** Converts a line of the text that was sent to one of the file. */
+const lineIn = ({ statements }: Step, sentLine: number): number => {
+  let next = 1;
+  const failed = statements.find(({ text }) => {
+    next += text.split('\n').length;
+    return next > sentLine;
+  });
+  return failed?.line ?? sentLine;
+};
+
+/** @param run given if the step may have been applied */
+const stoppedAt = (step: Step, error: CodedError, run?: ResumePoint['run']): CodedError => {
+  const { start, end, line } = step;
+  const applied =
+    start === 0
+      ? 'No statement is known to be applied'
+      : `The first ${start} statements, before line ${line}, are applied`;
+  const certain = [
+    start === 0 ? 'Nothing was changed.' : `${applied}, and no others. Leave them in the file.`,
+    `Remove the cause, and run the command again with --resume ${start}.`,
+  ];
+  const uncertain = (sent: NonNullable<typeof run>) => [
+    `${applied}. The next ${end - start} may be applied.`,
+    `Until ${new Date(sent.sentMs + repeatMsMax).toISOString()}, run the command again as the same user`,
+    `with ${describePoint({ applied: start, run: sent })}, which applies nothing twice.`,
+    `Later, look in the data for the first statement that is missing, from line ${line} on,`,
+    'and give --resume the number of statements before it.',
+  ];
+  const hint = (run === undefined ? certain : uncertain(run)).join(' ');
+  return new CodedError(error.code, error.message, { hint, cause: error });
+};

@@ -1,0 +1,124 @@
+// Runs long SQL text as the one atomic write that the load process has planned, and responds as if
+// the text had run on a copy of the database.
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { CodedError, type ErrorCode } from '#errors.ts';
+import { loadRetryMs, loadRetryMsMax, loadStepDeadlineMs } from '#http/limits.ts';
+import { splitJsonElements } from '#http/sliced-json.ts';
+import { inSlices } from '#http/time-slices.ts';
+import { commandStatementsMax } from '#limits.ts';
+import type { WritePlan } from '#protocol/backend.ts';
+import type { Sql, Statement } from '#protocol/command.ts';
+import { scriptError, transientLoadErrors } from '#protocol/load-errors.ts';
+import { tooMany } from '#protocol/protobuf.ts';
+import type { Sliced } from '#protocol/sliced.ts';
+import { decodeStatements } from '#protocol/statement-codec.ts';
+import type { Caller } from './caller.ts';
+import {
+  type DataResult,
+  defaultOptions,
+  resultOf,
+  type SqlRequest,
+  TextTable,
+} from './data-request.ts';
+import type { DataService } from './data-service.ts';
+import { vacuumFailure } from './writes.ts';
+
+interface WriteServices {
+  readonly data: Pick<DataService, 'run'>;
+  readonly nowMs: () => number;
+}
+
+/** Nothing was applied, but the text may still succeed on a copy of the database. */
+export class WriteRefused extends CodedError {}
+
+/** Limits of a request that do not hold for a copy. `bad_request` is one on its parameters. */
+const limitErrors: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+  'bad_request',
+  'body_too_large',
+  'statement_refused',
+  'statement_too_expensive',
+  'schema_changed',
+  'timeout',
+]);
+
+/** The same for the errors of a statement. The first is for a literal that must stay one. */
+const writerOnlyError = /^near "\?"|^replacing the table |^not enough args/;
+
+const options = { ...defaultOptions, timeoutMs: loadStepDeadlineMs, doubleQuotedStrings: true };
+
+/**
+ * @param idempotencyKey with it, the write survives a change of leader as other long loads do
+ * @throws WriteRefused; CodedError `bad_request` with the line of a statement that failed
+ */
+export const runWrite = async (
+  services: WriteServices,
+  caller: Caller,
+  plan: WritePlan,
+  idempotencyKey: string,
+): Promise<DataResult> => {
+  const sql = await inSlices(caller.user, joinParts(plan.parts));
+  const request = { ...sql, kind: 'load', transaction: true, idempotencyKey } as const;
+  const result = await runUntilKnown(services, caller, request);
+  const json = Buffer.from(result.json).toString();
+  const elements = json === '' ? [] : await inSlices(caller.user, splitJsonElements(json));
+  const { error = result.error } = JSON.parse(elements.at(-1) ?? '{}') as { error?: string };
+  if (error !== '' && !error.startsWith(vacuumFailure)) {
+    // A COMMIT that fails has no results.
+    const line = plan.lines[elements.length - 1] ?? plan.lines.at(-1) ?? 1;
+    const failure = scriptError(line, error);
+    if (!writerOnlyError.test(error)) throw failure;
+    throw new WriteRefused(failure.code, failure.message, failure.details);
+  }
+  // As SQLite's counters after the last statement, which is what rqlite reports.
+  const counters = [
+    /^\{("last_insert_id":-?\d+)/.exec(elements.findLast(hasInsertId) ?? '')?.[1],
+    /"rows_affected":\d+/.exec(elements[plan.lastChange] ?? '')?.[0],
+  ];
+  return { ...result, json: Buffer.from(`{${counters.filter(Boolean).join()}}`) };
+};
+
+function* joinParts(parts: WritePlan['parts']): Sliced<Sql> {
+  const table = new TextTable();
+  const statements: Statement[] = [];
+  for (const part of parts) {
+    const sql = yield* decodeStatements(part);
+    const indexes = sql.texts.map((text) => table.indexOf(text));
+    for (const { text, positional } of sql.statements)
+      statements.push({ text: indexes[text] ?? 0, positional, named: noNames });
+    if (statements.length > commandStatementsMax) throw tooMany('statements', commandStatementsMax);
+    yield;
+  }
+  return { texts: table.texts, statements };
+}
+
+const noNames: Statement['named'] = [];
+
+const hasInsertId = (element: string): boolean => element.startsWith('{"last_insert_id":');
+
+const runUntilKnown = async (
+  { data, nowMs }: WriteServices,
+  caller: Caller,
+  request: SqlRequest,
+): Promise<DataResult> => {
+  let untilMs: number | undefined;
+  let previous: ErrorCode | undefined;
+  let mayBeApplied = false;
+  for (; ; await sleep(loadRetryMs)) {
+    try {
+      return await data.run(caller, request, options);
+    } catch (error) {
+      if (!(error instanceof CodedError)) throw error;
+      const { code, message, details } = error;
+      // For a repeated request, this means that it has succeeded.
+      if (code === 'result_lost' && previous === code) return resultOf(Buffer.from('{}'));
+      previous = code;
+      mayBeApplied ||= (details.applied ?? 'no') !== 'no';
+      if (!mayBeApplied && limitErrors.has(code))
+        throw new WriteRefused(code, message, { applied: 'no' });
+      untilMs ??= nowMs() + loadRetryMsMax;
+      if (transientLoadErrors.has(code) && nowMs() < untilMs) continue;
+      throw new CodedError(code, message, { applied: mayBeApplied ? 'unknown' : 'no' });
+    }
+  }
+};

@@ -41,11 +41,16 @@ export const releaseMemory = (): void => {
   trimAllocator();
 };
 
-/** Above the size of a chunk, so that few survive two collections and become old. */
-const bulkBytesPerCollection = 2 * mib;
+/** When `countBulk` collects young garbage, and all. */
+const tightLimits = {
+  /** Above the size of a chunk, so that few survive two collections and become old. */
+  bytesPerCollection: 2 * mib,
+  oldBufferBytes: 10 * mib,
+};
+const relaxedLimits = { bytesPerCollection: 8 * mib, oldBufferBytes: 48 * mib };
+let limits = tightLimits;
 /** More at once is one message that is still in use. A full collection would only delay others. */
 const chunkBytesMax = 6 * mib;
-const oldBufferBytesMax = 10 * mib;
 /** A larger heap takes too long to collect at once, and is left to V8. */
 const collectedHeapBytesMax = 56 * mib;
 let bulkBytes = 0;
@@ -57,17 +62,53 @@ let liveBufferBytes = Infinity;
  * 64 MiB of them pile up in each process on their way. Every link calls it.
  */
 export const countBulk = (bytes: number): void => {
+  if (bytes >= largeMessageBytes && mayRelax) relax();
   bulkBytes += bytes;
-  if (bulkBytes < bulkBytesPerCollection) return;
+  if (bulkBytes < limits.bytesPerCollection) return;
   bulkBytes = 0;
   if (bytes > chunkBytesMax) liveBufferBytes = Infinity;
   collector()({ type: 'minor' });
   const { external_memory: bufferBytes, used_heap_size: heapBytes } = getHeapStatistics();
-  if (bufferBytes > liveBufferBytes + oldBufferBytesMax && heapBytes < collectedHeapBytesMax) {
+  if (bufferBytes > liveBufferBytes + limits.oldBufferBytes && heapBytes < collectedHeapBytesMax) {
     collectGarbage();
     trimAllocator();
     liveBufferBytes = getHeapStatistics().external_memory;
   } else liveBufferBytes = Math.min(liveBufferBytes, bufferBytes);
+};
+
+/** From this budget on, the garbage that `relax` allows is at most a tenth of it. */
+const relaxedBudgetBytesMin = 1024 * mib;
+/** Batches of small writes stay below this. */
+const largeMessageBytes = 192 * 1024;
+/** V8 counts buffers against the growth of the heap, so this must exceed `relaxedLimits`. */
+const relaxedGrowthBytes = 80 * mib;
+const relaxedMs = 2000;
+let mayRelax = false;
+let relaxation: { readonly growthPercent: number; readonly timer: NodeJS.Timeout } | undefined;
+
+/**
+ * Lets this thread keep more garbage while large messages pass, if the node's budget has room for
+ * that. A node holds each entry until it is old, so it would mark its whole heap for each megabyte.
+ */
+export const fitCollectionsToBudget = (budgetBytes: number): void => {
+  mayRelax = budgetBytes >= relaxedBudgetBytesMin;
+};
+
+const relax = (): void => {
+  limits = relaxedLimits;
+  relaxation ??= {
+    growthPercent: Math.ceil((100 * relaxedGrowthBytes) / oldGenerationBytes()),
+    timer: setTimeout(tighten, relaxedMs).unref(),
+  };
+  relaxation.timer.refresh();
+  applyHeapGrowth(Math.max(relaxation.growthPercent, growthPercent.usual));
+};
+
+/** The next bytes that are counted collect what has piled up. */
+const tighten = (): void => {
+  limits = tightLimits;
+  relaxation = undefined;
+  resetHeapGrowth();
 };
 
 /** A measurement takes about 10 µs. */

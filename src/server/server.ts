@@ -32,6 +32,7 @@ import { openPeerMaterial } from '#data-directory/tls-material.ts';
 import { acquireDataLock } from '#db/storage/data-lock.ts';
 import type { NodeEffects } from '#io/effects.ts';
 import { useExtensions } from '#io/extension-list.ts';
+import { fitCollectionsToBudget } from '#io/garbage-collector.ts';
 import { singleFlight } from '#io/single-flight.ts';
 import { withTimeout } from '#io/timers.ts';
 import { refuseNewerLog } from '#log/recover-log.ts';
@@ -118,6 +119,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   warnOfWeakSettings(config, log);
   finishInstallation(config, files);
   limitChains(config.tls.chainBytes);
+  fitCollectionsToBudget(config.node.memoryBytes);
   useExtensions(config.db.extensions);
   for (const { path } of config.db.extensions) log.info({ path }, 'using a SQLite extension');
   const missing = confineChildren(config);

@@ -105,3 +105,19 @@ test('V8 plans the next collection of a large heap by the limit for its garbage'
   const [limited = 0, usual = 0] = garbageMib.slice(-2);
   assert.ok(limited < 24 && usual > 64, garbageMib.join());
 });
+
+test('large entries cause far fewer full collections if the budget has room for garbage', () => {
+  const fullCollectionsWith = (budgetMib: number): number => {
+    const script = `
+      import * as heap from '${import.meta.resolve('#io/garbage-collector.ts')}';
+      heap.fitCollectionsToBudget(${budgetMib} * 2 ** 20);
+      const cached = [];
+      for (let at = 0; at < 200; at++) {
+        cached[at % 4] = Buffer.allocUnsafe(2 ** 20);
+        for (const _link of ['log', 'writer', 'peer']) heap.countBulk(2 ** 20);
+      }`;
+    return outputOf(script, '--trace-gc').match(/Mark-Compact/g)?.length ?? 0;
+  };
+  const [tight, relaxed] = [fullCollectionsWith(512), fullCollectionsWith(1024)];
+  assert.ok(tight > 12 && relaxed < tight / 3, `${tight} and ${relaxed}`);
+});

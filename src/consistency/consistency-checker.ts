@@ -71,6 +71,7 @@ const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 export class ConsistencyChecker {
   readonly quarantine: Quarantine;
   readonly witnesses: Witnesses;
+  readonly verifier: Verifier;
   /** Entries whose outcomes here differed from their leader's. */
   mismatches = 0;
   readonly #options: ConsistencyCheckerOptions;
@@ -81,7 +82,6 @@ export class ConsistencyChecker {
   readonly #blockedApply: BlockedApply;
   readonly #hasher: ContentHasher;
   readonly #contentCheck: ContentCheck;
-  readonly #verifier: Verifier;
   /** Quarantine orders up to this index are ignored, because that data has been repaired. */
   #repairedThroughIndex = -1;
   /** What the last note since the last tick has reported. */
@@ -152,7 +152,7 @@ export class ConsistencyChecker {
       effects,
       log,
     });
-    this.#verifier = new Verifier({
+    this.verifier = new Verifier({
       self,
       raft,
       ranking,
@@ -228,15 +228,12 @@ export class ConsistencyChecker {
     return this.quarantine.mark !== undefined;
   }
 
-  /** See verifier.ts. */
-  get isVerified(): boolean {
-    return this.#verifier.isVerified;
-  }
-
   /** On the leader: whether the state of its data allows this voter to succeed it. */
   mayLead(name: string): boolean {
     const blockedIndex = this.#options.feed.blocked?.index ?? 0;
-    return this.#policy.mayLead(name) && this.#comparison.appliedIndexOf(name) >= blockedIndex;
+    if (this.#comparison.appliedIndexOf(name) < blockedIndex) return false;
+    if (this.verifier.defersWrites && this.#isUnverified(name)) return false;
+    return this.#policy.mayLead(name);
   }
 
   /** See lost-history.ts. */
@@ -252,7 +249,7 @@ export class ConsistencyChecker {
     if (this.#stall.isStalled) {
       return refused('not_ready', 'the database is stalled on an earlier write; try again later');
     }
-    if (this.#verifier.defersWrites) {
+    if (this.verifier.defersWrites) {
       return refused('not_ready', 'this replica is being compared with the others; try again');
     }
     return undefined;
@@ -313,7 +310,7 @@ export class ConsistencyChecker {
     this.#history.tick();
     this.#blockedApply.tick(feed.blocked);
     const mayCheck = this.canServe && feed.lagEntries <= checkLagEntriesMax;
-    this.#verifier.tick(mayCheck);
+    this.verifier.tick(mayCheck);
     if (role === 'leader') {
       this.#tickAsLeader();
       return;
@@ -356,7 +353,7 @@ export class ConsistencyChecker {
   }
 
   #isUnverified(name: string): boolean {
-    if (name === this.#options.self) return !this.#verifier.isVerified;
+    if (name === this.#options.self) return !this.verifier.isVerified;
     return this.#comparison.verifiedOf(name) === false;
   }
 
@@ -366,14 +363,14 @@ export class ConsistencyChecker {
     this.#comparison.own.clear();
     this.#comparison.own.add({ index, chain });
     this.quarantine.onWriterStarted();
-    this.#verifier.onOpened(unverifiedIndex);
+    this.verifier.onOpened(unverifiedIndex);
     // A prepared check cannot finish if its entry is in the snapshot or already applied.
     this.#hasher.close();
   }
 
   #onApplied(batch: AppliedBatch): void {
     const { appliedIndex, outcomeChain, marks, replaced, mismatches, unverifiedIndex } = batch;
-    this.#verifier.onApplied(unverifiedIndex);
+    this.verifier.onApplied(unverifiedIndex);
     // Keep serving, because the leader may be the faulty node. The outcome chains differ from here
     // on, so the majority decides after the next heartbeats.
     if (mismatches.length > 0 && !this.hasDiverged) {
@@ -392,7 +389,7 @@ export class ConsistencyChecker {
     if (message.kind !== 'heartbeat-reply') return message;
     const appliedIndex = this.outcomes.index;
     const quarantined = this.quarantine.mark !== undefined;
-    const verified = this.#verifier.isVerified;
+    const verified = this.verifier.isVerified;
     const state = `${message.term} ${appliedIndex} ${quarantined} ${verified}`;
     if (state === this.#notedState) return message;
     this.#notedState = state;

@@ -9,14 +9,15 @@ import { backoffMs } from '#io/timers.ts';
 import { parseMessage } from '#json/schema.ts';
 import { count } from '#json/shapes.ts';
 import type { Raft } from '#raft/raft.ts';
+import type { NodeId } from '#raft/types.ts';
 import type { Alarms } from '#telemetry/alarms.ts';
 import type { Comparison } from './comparison.ts';
 import type { ContentHasher } from './content-hasher.ts';
 
 export interface VerifierOptions {
   readonly self: string;
-  readonly raft: Pick<Raft, 'softState'>;
-  readonly ranking: Pick<Ranking, 'successors' | 'canWrite'>;
+  readonly raft: Pick<Raft, 'softState' | 'membership'>;
+  readonly ranking: Pick<Ranking, 'canWrite'>;
   readonly comparison: Pick<Comparison, 'verifiedOf'>;
   readonly hasher: Pick<ContentHasher, 'lastContent'>;
   readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
@@ -75,10 +76,10 @@ export class Verifier {
   /** Whether this leader should not execute writes yet. */
   get defersWrites(): boolean {
     if (this.isVerified || this.#ticksAsUnverifiedLeader >= ticksUntilWrites) return false;
-    const { ranking, comparison } = this.#options;
-    return ranking.successors.some(
-      ({ node }) => ranking.canWrite(node) && comparison.verifiedOf(node) !== false,
-    );
+    const { self, raft, ranking, comparison } = this.#options;
+    const mayBeVerified = (name: NodeId): boolean =>
+      name !== self && ranking.canWrite(name) && comparison.verifiedOf(name) !== false;
+    return raft.softState.role === 'leader' && raft.membership.voters.some(mayBeVerified);
   }
 
   /** A writer has opened the database. Call it before the writer gets entries. */

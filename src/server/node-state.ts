@@ -85,10 +85,11 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
       diskFull: disk.isFull,
       processStalled: writer.stalledTicks >= stallTicks || checker.isStalled || apiHealth.isStalled,
       apiFailing: apiHealth.isFailing,
-      dataUnusable: checker.refusesReads,
+      dataUnusable: checker.refusesReads || checker.verifier.defersWrites,
       notServing: this.phase !== 'running' || removal.removed || !apiHealth.isRunning,
-      unverified: !checker.isVerified,
-      behind: feed.stalledMs >= applyingMsMax || !this.#isReady,
+      unverified: !checker.verifier.isVerified,
+      applying: feed.stalledMs >= applyingMsMax,
+      notReady: !this.#isReady,
     };
   }
 

@@ -4,9 +4,7 @@ import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Comparison } from '#consistency/comparison.ts';
 import { Verifier, type VerifierOptions } from '#consistency/verifier.ts';
-import type { Follower } from '#raft/raft.ts';
 import { nodeId, term } from '#raft/types.ts';
-import { rankingOf } from '#test/cluster/leadership/support.ts';
 
 type Nodes = readonly {
   readonly id: string;
@@ -26,8 +24,8 @@ const replicaIn = (leader: string, nodes: Nodes, { unverifiedIndex = 5 } = {}) =
   };
   const verifier = new Verifier({
     self: 'b',
-    raft: { softState } as VerifierOptions['raft'],
-    ranking: rankingOf({ followers: [{ node: nodeId('a') } as Follower] }),
+    raft: { softState, membership: { voters: ['a', 'b'] } } as unknown as VerifierOptions['raft'],
+    ranking: { canWrite: () => true },
     comparison,
     hasher: { lastContent: { appliedIndex: 9, digest: 'x' } },
     alarms: {

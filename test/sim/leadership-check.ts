@@ -110,7 +110,9 @@ const problemOf = (
   if (faults.every(({ kind }) => kind.endsWith('clock')) && changesAt.length > 1)
     return `the leadership goes to a wrong clock: ${changes}`;
   // A log that began to hang after its last append shows that only when it has to store a vote.
-  const mayHideHang = faults.some(({ node, kind }) => kind === 'a hung log' && node !== firstLeader);
+  const mayHideHang = faults.some(
+    ({ node, kind }) => kind === 'a hung log' && node !== firstLeader,
+  );
   if (leader === undefined && (isQuorumFit || !mayHideHang)) return 'no leader is left';
   if (!isQuorumFit) return undefined;
 

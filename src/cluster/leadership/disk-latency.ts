@@ -19,8 +19,6 @@ const alarmMessage = `the disk of this node keeps taking more than ${slowMsMin} 
 /** Maintains the alarm `disk_slow`. */
 export class DiskLatency {
   isSlow = false;
-  /** The disk may be turning slow, or is so close to it that its node would be no better leader. */
-  isSuspect = false;
   readonly #alarms: Pick<Alarms, 'raise' | 'clear'>;
   #sumMs = 0;
   /** The fastest sync since the last tick. */
@@ -30,6 +28,11 @@ export class DiskLatency {
 
   constructor(alarms: Pick<Alarms, 'raise' | 'clear'>) {
     this.#alarms = alarms;
+  }
+
+  /** The disk may be turning slow. */
+  get isSuspect(): boolean {
+    return this.#sumMs > 0;
   }
 
   /** How long the next sync is likely to take; 0 on a fast disk. One pause is no evidence. */
@@ -46,10 +49,8 @@ export class DiskLatency {
 
   /** Call it every `rankingTickMs`. */
   tick(): void {
-    const ms = this.#fastestMs;
+    this.#sumMs = Math.min(Math.max(this.#sumMs + changeOfSum(this.#fastestMs), 0), slowSumMs);
     this.#fastestMs = undefined;
-    this.#sumMs = Math.min(Math.max(this.#sumMs + changeOfSum(ms), 0), slowSumMs);
-    this.isSuspect = this.#sumMs > 0 || (ms ?? 0) >= slowMsMin / 2;
     if (this.#sumMs === slowSumMs) {
       this.isSlow = true;
       this.#alarms.raise('disk_slow', alarmMessage);

@@ -30,7 +30,8 @@ export const pollIfOlder = async (
   const health = await calls.tryCall(name, peerCalls.health, null, rankingTickMs);
   if (health === undefined) return followers.record(name, undefined);
   const { wallMs, stalledMs, isFull, canServe = true, diskMs = 0 } = health;
-  let rank: Rank = stalledMs >= stalledMsMax || diskMs >= diskMsMax ? ranks.impaired : ranks.fit;
+  let rank: Rank = diskMs >= diskMsMax ? ranks.impaired : ranks.fit;
+  if (stalledMs >= stalledMsMax) rank = ranks.behind;
   if (!canServe) rank = ranks.cannotWrite;
   if (isFull || diskMs >= electionMs) rank = ranks.cannotVote;
   followers.record(name, { rank, wallMs, isFull });

@@ -2,10 +2,10 @@
 // neither a disk, a writer, an API server, nor a link that carries large packets.
 //
 // The model. Components report *faults*, and the worst fault of a node gives its *rank*: fit,
-// impaired, cannot write, or cannot vote. Each heartbeat reply carries that rank to the leader,
-// which adds what only a leader can see, such as a wrong clock. Once a second it asks:
+// impaired, behind, cannot write, or cannot vote. Each heartbeat reply carries that rank to the
+// leader, which adds what only a leader can see, such as a wrong clock. Once a second it asks:
 //
-//   1. Is there a voter that can write, and whose rank is strictly better than mine?
+//   1. Is there a fit or impaired voter whose rank is strictly better than mine?
 //   2. Are the voters that can vote a quorum? Otherwise the election would fail, and reads too.
 //
 // If both hold for `confirmTicks`, the leader transfers to the best voter. If its log no longer
@@ -13,7 +13,8 @@
 //
 // Every move goes to a better rank, so faults that stay with their machines cannot make the
 // leadership circle. But some faults show only while a node leads. A node that gave up therefore
-// keeps its rank until one leader has lasted a minute. That is the only back-off.
+// keeps its rank until one leader has lasted a minute, or is only impaired once that leader's
+// writes advance. That is the only back-off.
 //
 // An example with three voters, in which n1 leads:
 //
@@ -52,16 +53,15 @@ export interface RankingOptions {
 }
 
 /**
- * A node that gave up keeps its rank for `firstMs`. If it has given up repeatedly, it then stays
- * impaired for the rest of this time: the leader's own work, such as a backup, may be what slows
- * each disk in turn, and that work has to finish somewhere.
+ * How long a node keeps its rank. The time doubles only for one that keeps giving up as impaired:
+ * the leader's own work, such as a backup, may slow each disk in turn, and has to finish somewhere.
  */
 const memory: Backoff = { firstMs: 60_000, maxMs: 64 * 60_000 };
 
 /** Why this node last gave up the leadership. */
 interface Resignation {
   rank: Rank;
-  /** How often it has done so, without a quiet period between. */
+  /** For `memory`. */
   readonly count: number;
 }
 
@@ -90,15 +90,18 @@ export class Ranking {
     return worstOf(followers.rankOf(name), clocks.isWrong(name) ? ranks.impaired : ranks.fit);
   }
 
+  /** Whether a follower could write as the leader, once it has caught up. */
   canWrite(name: NodeId): boolean {
     return this.rankOf(name) < ranks.cannotWrite;
   }
 
   /** On the leader: the other voters that may lead, by rank and then by the length of their log. */
   get successors(): readonly Follower[] {
-    const { raft, mayLead } = this.#options;
+    const { self, raft, mayLead } = this.#options;
+    // Equals take turns, so that a leadership which keeps moving reaches each of them.
     return raft.followers
       .filter(({ node }) => raft.membership.voters.includes(node) && mayLead(node))
+      .sort((a, b) => Number(a.node < self) - Number(b.node < self))
       .sort((a, b) => this.rankOf(a.node) - this.rankOf(b.node) || b.match - a.match);
   }
 
@@ -126,50 +129,56 @@ export class Ranking {
     const successor = role === 'leader' ? this.#betterSuccessor(ownRank) : undefined;
     this.#betterVoter.tick(successor && term);
     const isConfirmed = successor !== undefined && this.#betterVoter.ticks >= confirmTicks;
-    this.#givingUpAs = isConfirmed ? ownRank : undefined;
-    if (isConfirmed) this.#giveWayTo(successor);
+    this.#givingUpAs = isConfirmed ? this.#giveWayTo(successor, ownRank) : undefined;
   }
 
   /** This node's rank as the leader. */
   get #leaderRank(): Rank {
     const { faults, followers, clocks } = this.#options;
-    // Its log is then the longest, so it would refuse its vote to every other candidate.
-    if (followers.isQuorumStalled) return ranks.cannotVote;
+    if (followers.isQuorumStalled) return ranks.cannotWrite;
     return worstOf(leaderRankOf(faults()), clocks.isFarOff ? ranks.impaired : ranks.fit);
   }
 
   #betterSuccessor(ownRank: Rank): Follower | undefined {
-    const { self, raft, faults, followers } = this.#options;
+    const { self, raft, faults } = this.#options;
     if (ownRank === ranks.fit) return undefined;
-    const [best] = this.successors;
-    if (best === undefined || !this.canWrite(best.node) || this.rankOf(best.node) >= ownRank)
-      return undefined;
+    const best = this.successors.find(({ node }) => this.rankOf(node) <= ranks.impaired);
+    if (best === undefined || this.rankOf(best.node) >= ownRank) return undefined;
     const canVote = (name: NodeId): boolean =>
       name === self
-        ? rankOf(faults()) < ranks.cannotVote && !followers.isQuorumStalled
+        ? rankOf(faults()) < ranks.cannotVote && !this.#mustStepDownFor(best)
         : this.rankOf(name) < ranks.cannotVote;
     return quorumVote(raft.membership, canVote) === 'won' ? best : undefined;
   }
 
-  #giveWayTo({ node, match }: Follower): void {
+  /** This node's log then stays the longest, so it refuses its vote to every other candidate. */
+  #mustStepDownFor({ match }: Follower): boolean {
     const { raft, followers } = this.#options;
-    if (followers.isQuorumStalled && match < raft.lastIndex) raft.stepDown();
-    else raft.transferLeadership(node);
+    return followers.isQuorumStalled && match < raft.lastIndex;
+  }
+
+  /** Returns the rank that this node keeps. A disk that has recovered can vote at once. */
+  #giveWayTo(successor: Follower, ownRank: Rank): Rank {
+    const { raft } = this.#options;
+    if (this.#mustStepDownFor(successor)) {
+      raft.stepDown();
+      return ranks.cannotVote;
+    }
+    raft.transferLeadership(successor.node);
+    return ownRank === ranks.impaired ? ownRank : ranks.cannotWrite;
   }
 
   #updateResignation(): void {
-    const count = this.#resignation?.count ?? 0;
-    if (this.#givingUpAs !== undefined && this.#term.ticks === 0)
-      this.#resignation = { rank: this.#givingUpAs, count: count + 1 };
+    const [rank, count] = [this.#givingUpAs, this.#resignation?.count ?? 0];
+    if (rank !== undefined && this.#term.ticks === 0)
+      this.#resignation = { rank, count: rank === ranks.impaired ? count + 1 : 1 };
     else if (this.#termMs > 2 * backoffMs(memory, count)) this.#resignation = undefined;
   }
 
   /** Each change of leader starts this time again, or all who gave up would return at once. */
   get #rememberedRank(): Rank {
-    if (this.#resignation === undefined) return ranks.fit;
-    const { rank, count } = this.#resignation;
-    if (this.#termMs < memory.firstMs) return rank;
-    return this.#termMs < backoffMs(memory, count) ? ranks.impaired : ranks.fit;
+    const { rank = ranks.fit, count = 0 } = this.#resignation ?? {};
+    return this.#termMs < backoffMs(memory, count) ? rank : ranks.fit;
   }
 
   get #termMs(): number {

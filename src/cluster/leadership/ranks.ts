@@ -1,7 +1,7 @@
 // The faults that a node can have, and the rank that each gives it. ranking.ts has the rule.
 
 /** From the best to the worst. The numbers are part of the peer protocol. */
-export const ranks = { fit: 1, impaired: 2, cannotWrite: 3, cannotVote: 4 } as const;
+export const ranks = { fit: 1, impaired: 2, behind: 3, cannotWrite: 4, cannotVote: 5 } as const;
 
 export type Rank = (typeof ranks)[keyof typeof ranks];
 
@@ -25,19 +25,22 @@ const faultTable = {
   processStalled: { rank: ranks.cannotWrite, movesLeader: true },
   /** API servers keep exiting, readers cannot start, or the audit log refuses requests. */
   apiFailing: { rank: ranks.cannotWrite, movesLeader: true },
-  /** The replica has diverged, is quarantined, or is blocked at an entry. */
+  /** The replica is quarantined, is blocked at an entry, or refuses writes until it is compared. */
   dataUnusable: { rank: ranks.cannotWrite, movesLeader: true },
   /** The node has no API server yet, or is stopping. A leader that stops plans its own transfer. */
   notServing: { rank: ranks.cannotWrite, movesLeader: false },
   /** Its connections for entries do not reach a quorum. A leader measures its log instead. */
   isolated: { rank: ranks.cannotWrite, movesLeader: false },
 
+  /** Its next entries take long to apply, as on all nodes during a VACUUM. */
+  applying: { rank: ranks.behind, movesLeader: false },
+
   diskSlow: { rank: ranks.impaired, movesLeader: true },
   /** The first sign of `diskSlow`. Disks that slow down together must not move the leadership. */
   recentSyncSlow: { rank: ranks.impaired, movesLeader: false },
   unverified: { rank: ranks.impaired, movesLeader: true },
-  /** The node is still applying committed entries, as all do during a VACUUM. */
-  behind: { rank: ranks.impaired, movesLeader: false },
+  /** It is catching up after its start, or is cut off from this leader. */
+  notReady: { rank: ranks.impaired, movesLeader: false },
 } as const satisfies Record<string, FaultRow>;
 
 export type Fault = keyof typeof faultTable;

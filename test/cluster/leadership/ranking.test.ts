@@ -33,7 +33,8 @@ const noFaults: ReportedFaults = {
   dataUnusable: false,
   notServing: false,
   unverified: false,
-  behind: false,
+  applying: false,
+  notReady: false,
 };
 
 /** The leader `a`, whose followers have its log. Its transfers are recorded, and never complete. */
@@ -46,9 +47,9 @@ const createLeader = (voters = ['a', 'b', 'c'], learners: readonly string[] = []
   };
   node.becomeLeader();
   acknowledge();
-  let successor: NodeId | undefined;
+  const transfers: NodeId[] = [];
   const transferLeadership = (to: NodeId): undefined => {
-    successor = to;
+    transfers.push(to);
   };
   const raft: Raft = Object.assign(Object.create(node.raft), { transferLeadership });
   const alarms = new Map<string, string>();
@@ -83,12 +84,11 @@ const createLeader = (voters = ['a', 'b', 'c'], learners: readonly string[] = []
   };
   /** Calls `event` before each tick. Says how the leader first gave way. */
   const run = (event: (tick: number) => void = () => undefined, ticks = 100): string => {
-    successor = undefined;
     for (let at = 0; at < ticks; at++) {
       event(at);
       tick();
       if (raft.softState.role !== 'leader') return `steps down at ${at}`;
-      if (successor !== undefined) return `transfers to ${successor} at ${at}`;
+      if (transfers.length > 0) return `transfers to ${transfers.pop()} at ${at}`;
     }
     return 'stays';
   };
@@ -112,11 +112,12 @@ test('each fault that moves a leader does so after two seconds, and the others n
     dataUnusable: 'transfers to b at 2',
     unverified: 'transfers to b at 2',
     notServing: 'stays',
-    behind: 'stays',
+    applying: 'stays',
+    notReady: 'stays',
   });
 });
 
-test('a leader moves only to a voter that can write and has a strictly better rank', () => {
+test('a leader moves only to a fit or impaired voter with a strictly better rank', () => {
   const outcomesWith = (fault: keyof ReportedFaults): string[] =>
     [...Object.values(ranks), 99].map((rank) => {
       const { faults, reports, run } = createLeader();
@@ -124,9 +125,30 @@ test('a leader moves only to a voter that can write and has a strictly better ra
       for (const name of [b, c]) reports.set(name, { ...fit, rank });
       return run().slice(0, 5);
     });
-  assert.deepEqual(outcomesWith('unverified'), ['trans', 'stays', 'stays', 'stays', 'stays']);
-  assert.deepEqual(outcomesWith('apiFailing'), ['trans', 'trans', 'stays', 'stays', 'stays']);
-  assert.deepEqual(outcomesWith('diskFull'), ['trans', 'trans', 'stays', 'stays', 'stays']);
+  assert.deepEqual(outcomesWith('unverified'), [
+    'trans',
+    'stays',
+    'stays',
+    'stays',
+    'stays',
+    'stays',
+  ]);
+  assert.deepEqual(outcomesWith('apiFailing'), [
+    'trans',
+    'trans',
+    'stays',
+    'stays',
+    'stays',
+    'stays',
+  ]);
+  assert.deepEqual(outcomesWith('diskFull'), [
+    'trans',
+    'trans',
+    'stays',
+    'stays',
+    'stays',
+    'stays',
+  ]);
 });
 
 test('the successor has the best rank, then the longest log, and is one that safety allows', () => {
@@ -189,6 +211,14 @@ test('a leader whose log reaches no follower steps down', () => {
   propose(node, 'x');
   assert.equal(run(), 'steps down at 5');
   assert.match(alarms.get('writes_stalled') ?? '', /no quorum took its log/);
+});
+
+test('one whose log reaches too few transfers to a voter that has it, with its own vote', () => {
+  const { node, reports, acknowledge, run } = createLeader(['a', 'b', 'c', 'd']);
+  reports.delete(nodeId('d'));
+  propose(node, 'x');
+  acknowledge([c]);
+  assert.equal(run(), 'transfers to c at 5');
 });
 
 test('one to which no follower can forward a write transfers, as they have its log', () => {
@@ -264,9 +294,9 @@ test('a node that gave up keeps its rank until one leader has lasted a minute', 
     for (let count = 0; count < ticks; count++) tick();
     return watch.report.rank;
   };
-  faults.processStalled = true;
+  faults.diskFull = true;
   run();
-  faults.processStalled = false;
+  faults.diskFull = false;
   follow();
   assert.equal(rankAfter(60), ranks.cannotWrite);
   assert.equal(rankAfter(1), ranks.fit);
@@ -320,7 +350,7 @@ test('one slow sync makes a follower impaired, and two that outlast an election 
     tick();
     return watch.report.rank;
   };
-  assert.deepEqual([1, 150, 1, 8000, 700, 1, 1].map(rankAfterSync), [1, 2, 1, 2, 4, 2, 1]);
+  assert.deepEqual([1, 150, 8000, 700, 1, 1].map(rankAfterSync), [1, 1, 2, 5, 2, 1]);
 });
 
 /** A leader whose followers' clocks are ahead of its own by these amounts. */
@@ -406,7 +436,7 @@ test('a voter with 1.4 is ranked by its health, and as impaired if that call sta
     return watch.ranking.rankOf(b);
   };
   assert.equal(await rankWith({}), ranks.fit);
-  assert.equal(await rankWith({ stalledMs: 1000 }), ranks.impaired);
+  assert.equal(await rankWith({ stalledMs: 1000 }), ranks.behind);
   assert.equal(await rankWith({ canServe: false }), ranks.cannotWrite);
   assert.equal(await rankWith({ diskMs: 2000 }), ranks.cannotVote);
   assert.equal(await rankWith({ isFull: true }), ranks.cannotVote);

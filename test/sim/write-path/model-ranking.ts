@@ -27,7 +27,8 @@ export const watchRank = (world: World, incarnation: Incarnation, model: ModelWr
     dataUnusable: has('unusable data'),
     notServing: has('a stop ahead'),
     unverified: has('unverified data'),
-    behind: apply.ticks > 0,
+    applying: apply.ticks > 0,
+    notReady: false,
   });
   const isUp = (name: string): boolean => world.slow.isBulkLinkUp(id, name as NodeId);
   const watch = new RankWatch({

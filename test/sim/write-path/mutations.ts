@@ -55,5 +55,5 @@ export const rankingMutations: Readonly<Record<string, readonly [string, string]
   'a leader that gives way to an equal': ['>= ownRank', '> ownRank'],
   'a node that forgets why it gave up': [', this.#rememberedRank)', ', ranks.fit)'],
   'a leader that does not wait for the reports of the others': ['>= confirmTicks;', '>= 0;'],
-  'a leader that never steps down': ['raft.stepDown();', 'raft.transferLeadership(node);'],
+  'a leader that never steps down': ['raft.stepDown();', ''],
 };

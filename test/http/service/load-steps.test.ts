@@ -20,7 +20,7 @@ test('a refused last step does not block the next load', async (t) => {
     return propose(proposal);
   });
   const body = `BEGIN; CREATE TABLE t(a); INSERT INTO t VALUES('${'x'.repeat(5_000_000)}'); COMMIT`;
-  const load = () => apiServer.send('POST', '/db/load', { user: 'admin', body });
+  const load = () => apiServer.send('POST', '/db/load?plan=copy', { user: 'admin', body });
   assert.match((await load()).text, /not now/);
   const again = await load();
   assert.equal(again.status, 200, again.text);

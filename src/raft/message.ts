@@ -74,6 +74,8 @@ export interface NodeReport {
   readonly wallMs: number;
   /** It cannot append to its log. */
   readonly isFull: boolean;
+  /** For how long its database has been applying the next entries. */
+  readonly applyingMs: number;
 }
 
 /** Echoes a heartbeat's `readContext`. `note` is driver data, opaque to the core. */

@@ -187,17 +187,18 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     faults: () => state.faults,
     mayLead: (name) => checker.mayLead(name),
     canAppend: () => disk.canAppend,
+    applyingMs: () => feed.stalledMs,
     transport,
     electionMs,
     wallMs: () => clock.wallMs(),
     alarms,
   });
-  const { ranking } = rankWatch;
+  const { ranking, followers } = rankWatch;
   driver.addAnnotator((message) => rankWatch.annotate(message));
   driver.on('received', (messages) => rankWatch.receive(messages));
   logEvents.on('synced', (microseconds) => rankWatch.disk.recordSync(microseconds / 1000));
   feed.on('applied', (_batch, entries) => ranking.recordApplied(entries));
-  serveHealth(calls, rankWatch, () => feed.stalledMs);
+  serveHealth(calls, rankWatch);
   const leadership = new Leadership({
     self,
     raft,
@@ -281,7 +282,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     driver,
     sequencer,
     leadership,
-    fullVoters: () => rankWatch.followers.blockingFullVoters,
+    fullVoters: () => followers.blockingFullVoters,
     quota: new Quota({ bytesMax: config.db.quotaBytes, usedBytes, alarms }),
     segmentBytes: config.raft.segmentBytes,
     reusableBytes: () => supervisor.current?.calls.reusableBytes(),
@@ -525,6 +526,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     formatSwitch,
     apiHealth,
     ranking,
+    followers,
     profiles,
     disk,
     checker,

@@ -164,4 +164,9 @@ const heartbeatReplyFrom = (message: proto.HeartbeatReply): PeerMessage => ({
   ...(message.report && { report: reportFrom(message.report) }),
 });
 
-const reportFrom = ({ rank, wallMs, isFull }: proto.NodeReport) => ({ rank, wallMs, isFull });
+const reportFrom = ({ rank, wallMs, isFull, applyingMs }: proto.NodeReport) => ({
+  rank,
+  wallMs,
+  isFull,
+  applyingMs,
+});

@@ -81,7 +81,7 @@ const samples: readonly PeerMessage[] = [
     kind: 'heartbeat-reply',
     ...envelope,
     readContext: 0,
-    report: { rank: 2, wallMs: 1_700_000_000_000, isFull: true },
+    report: { rank: 2, wallMs: 1_700_000_000_000, isFull: true, applyingMs: 1500 },
   },
   { kind: 'timeout-now', ...envelope },
 ];

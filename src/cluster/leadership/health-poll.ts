@@ -9,10 +9,10 @@ import { type Rank, ranks } from './ranks.ts';
 /** With a longer `stalledMs` or `diskMs`, 1.4 prefers another successor. */
 const [stalledMsMax, diskMsMax] = [1000, 500];
 
-export const serveHealth = (calls: PeerCalls, watch: RankWatch, applyingMs: () => number): void =>
+export const serveHealth = (calls: PeerCalls, watch: RankWatch): void =>
   calls.serve(peerCalls.health, () => {
-    const { rank, wallMs, isFull } = watch.report;
-    const [stalledMs, diskMs] = [Math.round(applyingMs()), Math.round(watch.disk.syncMs)];
+    const { rank, wallMs, isFull, applyingMs: stalledMs } = watch.report;
+    const diskMs = Math.round(watch.disk.syncMs);
     return { wallMs, stalledMs, isFull, canServe: rank < ranks.cannotWrite, diskMs };
   });
 
@@ -34,5 +34,5 @@ export const pollIfOlder = async (
   if (stalledMs >= stalledMsMax) rank = ranks.behind;
   if (!canServe) rank = ranks.cannotWrite;
   if (isFull || diskMs >= electionMs) rank = ranks.cannotVote;
-  followers.record(name, { rank, wallMs, isFull });
+  followers.record(name, { rank, wallMs, isFull, applyingMs: stalledMs });
 };

@@ -27,6 +27,7 @@ export interface RankWatchOptions {
   /** The rules of safety: whether this node, as the leader, may pass the leadership to a voter. */
   readonly mayLead: (name: NodeId) => boolean;
   readonly canAppend: () => boolean;
+  readonly applyingMs: () => number;
   readonly transport: Pick<Transport, 'isUp' | 'isFlowing' | 'partialBytes'>;
   /** `raft.electionMs`. */
   readonly electionMs: number;
@@ -59,7 +60,8 @@ export class RankWatch {
   /** What this node tells its leader. */
   get report(): NodeReport {
     const { canAppend, wallMs } = this.#options;
-    return { rank: this.ranking.rank, wallMs: wallMs(), isFull: !canAppend() };
+    const applyingMs = Math.round(this.#options.applyingMs());
+    return { rank: this.ranking.rank, wallMs: wallMs(), isFull: !canAppend(), applyingMs };
   }
 
   /** Pass each outgoing message through it. */

@@ -164,6 +164,7 @@ export interface NodeReport {
   rank: number;
   wallMs: number;
   isFull: boolean;
+  applyingMs: number;
 }
 
 export declare const NodeReportSchema: Schema<NodeReport>;

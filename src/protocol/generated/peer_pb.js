@@ -448,6 +448,11 @@ const descriptor = {
            "type": "bool",
            "id": 3,
            "protoName": "is_full"
+          },
+          "applyingMs": {
+           "type": "uint64",
+           "id": 4,
+           "protoName": "applying_ms"
           }
          }
         },

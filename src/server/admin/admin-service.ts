@@ -16,6 +16,7 @@ import type {
 import type { Channel } from '#ipc/channel.ts';
 import type { ClusterOverview } from '#json/cluster-overview.ts';
 import type { MemberRecord } from '#protocol/member.ts';
+import { nodeId } from '#raft/types.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
 import { tryMeasure } from '#server/disk/disk-monitor.ts';
 import { lowBytesOf } from '#server/disk/disk-space.ts';
@@ -148,14 +149,14 @@ const describeDisk = ({ disk, config, effects }: RaftNode): NonNullable<AdminSta
 
 /** What this node knows without asking: its own lag and, as the leader, that of its followers. */
 const lagOf = (
-  { identity, writes, checker }: RaftNode,
+  { identity, writes, checker, followers }: RaftNode,
   { name, up }: AdminMember,
 ): Pick<AdminMember, 'lagEntries' | 'applyingSeconds'> => {
   const { feed, commitIndex } = writes;
-  const [appliedIndex, applyingMs] =
+  const [appliedIndex, applyingMs = 0] =
     name === identity.name
       ? [feed.appliedIndex, feed.stalledMs]
-      : [checker.appliedIndexOf(name), 0];
+      : [checker.appliedIndexOf(name), followers.reportOf(nodeId(name))?.applyingMs];
   if (!up || appliedIndex === undefined) return {};
   return {
     lagEntries: Math.max(0, commitIndex - appliedIndex),

@@ -22,7 +22,7 @@ import {
 } from '#test/raft/lone-node.ts';
 
 const nowMs = 1_700_000_000_000;
-const fit: NodeReport = { rank: ranks.fit, wallMs: nowMs, isFull: false };
+const fit: NodeReport = { rank: ranks.fit, wallMs: nowMs, isFull: false, applyingMs: 0 };
 const full: NodeReport = { ...fit, rank: ranks.cannotVote, isFull: true };
 
 const noFaults: ReportedFaults = {
@@ -66,6 +66,7 @@ const createLeader = (voters = ['a', 'b', 'c'], learners: readonly string[] = []
     faults: () => faults,
     mayLead: (name) => !forbidden.has(name),
     canAppend: () => true,
+    applyingMs: () => 0,
     transport: { isUp, isFlowing: isUp, partialBytes: () => partial.arriving },
     electionMs: 600,
     wallMs: () => nowMs,
@@ -423,7 +424,7 @@ test('voters with full disks are reported if the quorum depends on them', () => 
 test('a voter with 1.4 is ranked by its health, and as impaired if that call stalls', async () => {
   const { watch, reports, tick } = createLeader();
   const callsOf = createCallNetwork();
-  serveHealth(callsOf('a'), watch, () => 0);
+  serveHealth(callsOf('a'), watch);
   reports.set(b, undefined);
   const rankWith = async (health?: object): Promise<number> => {
     callsOf('b').serve(peerCalls.health, () =>

@@ -37,6 +37,7 @@ export const watchRank = (world: World, incarnation: Incarnation, model: ModelWr
     faults,
     mayLead: () => true,
     canAppend: () => !has('a full disk'),
+    applyingMs: () => apply.ticks * rankingTickMs,
     transport: { isUp, isFlowing: isUp, partialBytes: () => 0 },
     electionMs: 600,
     wallMs: () => 1e6 + timeScale * world.queue.now + world.slow.clockErrorMsOf(id),

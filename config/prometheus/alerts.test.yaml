@@ -316,6 +316,34 @@ tests:
           - labels: '{alertname="StockadeStatementsFail", alertstate="firing", severity="page", job="denied", code="permission_denied"}'
             value: 1
 
+  # A deployment with a wrong credential makes a ticket. A challenge before each login does not.
+  - interval: 15s
+    input_series:
+      - series: 'stockade_statements_total{job="revoked"}'
+        values: '500x40'
+      - series: 'stockade_http_refusals_total{job="revoked",code="unauthenticated"}'
+        values: '0+30x40'
+      - series: 'stockade_statements_total{job="throttled"}'
+        values: '0+1x40'
+      - series: 'stockade_http_refusals_total{job="throttled",code="too_many_attempts"}'
+        values: '0+30x40'
+      - series: 'stockade_statements_total{job="challenged"}'
+        values: '0+30x40'
+      - series: 'stockade_http_refusals_total{job="challenged",code="unauthenticated"}'
+        values: '0+30x40'
+      - series: 'stockade_statements_total{job="typing"}'
+        values: '0x40'
+      - series: 'stockade_http_refusals_total{job="typing",code="unauthenticated"}'
+        values: '0+1x40'
+    promql_expr_test:
+      - expr: ALERTS{alertname="StockadeRequestsDenied", alertstate="firing"} * 1
+        eval_time: 3m
+        exp_samples:
+          - labels: '{alertname="StockadeRequestsDenied", alertstate="firing", severity="ticket", job="revoked"}'
+            value: 1
+          - labels: '{alertname="StockadeRequestsDenied", alertstate="firing", severity="ticket", job="throttled"}'
+            value: 1
+
   # Slow writes page if they last, and one expired transaction makes a ticket.
   - interval: 15s
     input_series:
@@ -331,6 +359,10 @@ tests:
         values: '0+10x80'
       - series: 'stockade_write_duration_seconds_bucket{job="migration",le="1"}'
         values: '0x8 10+10x70'
+      - series: 'stockade_write_duration_seconds_count{job="periodic"}'
+        values: '0+0.25x80'
+      - series: 'stockade_write_duration_seconds_bucket{job="periodic",le="1"}'
+        values: '0x80'
       - series: 'stockade_write_duration_seconds_count{job="idle"}'
         values: '0x80'
       - series: 'stockade_write_duration_seconds_bucket{job="idle",le="1"}'

@@ -46,11 +46,13 @@ groups:
           summary: "A client of {{ or $labels.stockade_cluster $labels.cluster $labels.job }} left a transaction open until it expired, and other writes had to wait"
           action: "Run `stockade top --sort longest` for its user and last statement, or `stockade queries` while one is open. See docs/guides/slow-application.md."
       - alert: StockadeWritesSlow
-        # It waits for longer than a migration may take. Prometheus 3 writes the bound as 1.0.
+        # It waits for longer than a migration may take, and the minimum ignores a periodic job on an
+        # idle cluster. Prometheus 3 writes the bound as 1.0.
         expr: >-
-          sum by (job, cluster, namespace, stockade_cluster) (rate(stockade_write_duration_seconds_bucket{le=~"1|1.0"}[2m]))
-          / sum by (job, cluster, namespace, stockade_cluster) (rate(stockade_write_duration_seconds_count[2m]))
-          < 0.9
+          sum by (job, cluster, namespace, stockade_cluster) (increase(stockade_write_duration_seconds_count[2m]))
+          - sum by (job, cluster, namespace, stockade_cluster) (increase(stockade_write_duration_seconds_bucket{le=~"1|1.0"}[2m]))
+          >= 6
+          > sum by (job, cluster, namespace, stockade_cluster) (increase(stockade_write_duration_seconds_count[2m])) / 10
         for: 5m
         labels: { severity: page }
         annotations:
@@ -67,6 +69,17 @@ groups:
         annotations:
           summary: "More than a tenth of the statements sent to {{ or $labels.stockade_cluster $labels.cluster $labels.job }} fail with {{ $labels.code }}"
           action: "Run `stockade top --sort errors` to see the statements and their users. See docs/guides/slow-application.md#statements-fail."
+      - alert: StockadeRequestsDenied
+        # These requests have no statements that could count as failed. Anyone who reaches the port
+        # can send them, so they do not page. Some clients try each request without a login first.
+        expr: >-
+          sum by (job, cluster, namespace, stockade_cluster) (increase(stockade_http_refusals_total{code=~"unauthenticated|too_many_attempts|permission_denied"}[2m])) >= 10
+          > 2 * sum by (job, cluster, namespace, stockade_cluster) (increase(stockade_statements_total[2m]))
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Most requests to {{ or $labels.stockade_cluster $labels.cluster $labels.job }} are denied, because of their credentials or permissions"
+          action: "Run `grep -h denied data/audit/audit.log* | tail` in the directory of a node that clients use, to see their addresses and tokens. See docs/guides/slow-application.md#statements-fail."
       # A node refuses writes with less free space than this.
       - record: instance:stockade_disk_reserved_bytes
         expr: clamp_max(stockade_disk_total_bytes / 10, 1024 * 1024 * 1024)

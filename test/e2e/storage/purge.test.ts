@@ -150,7 +150,7 @@ test('of 5,000 deleted markers, none stays on a member, or in the store after it
     t.diagnostic(output);
     assert.equal(code, 0, output);
     for (const at of [0, 1, 2]) assert.deepEqual(await search(cluster.data(at)), {});
-    assert.match(output, /tables places,.*later than 20.*free blocks.*bucket/s);
+    assert.match(output, /tables places,.*ends after 20.*free blocks.*bucket/s);
     const index = Number(/before entry (\d+)/.exec(output)?.[1]);
     await eventually('the backup is stored', async () => {
       const leader = Number(/n(\d): starting a backup/.exec(output)?.[1]) - 1;

@@ -2,7 +2,7 @@
 // serve reads and writes; for the ranking, its faults.
 
 import { EventEmitter } from 'node:events';
-import { stallTicks } from '#cluster/leadership/limits.ts';
+import { behindMs, stallTicks } from '#cluster/leadership/limits.ts';
 import type { ReportedFaults } from '#cluster/leadership/rank-watch.ts';
 import type { StallAlarms } from '#cluster/leadership/stall-alarms.ts';
 import { type Members, votingNames } from '#cluster/membership/members.ts';
@@ -39,9 +39,6 @@ export interface NodeStateOptions {
   readonly removal: RemovalNotices;
   readonly restore: Pick<Rebuild, 'isLoading' | 'isPending'> | undefined;
 }
-
-/** A node whose next entries take this long to apply is behind. */
-const applyingMsMax = 1000;
 
 /** Emits `view` after each applied batch and change of role, and whenever `publish` is called. */
 export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
@@ -88,7 +85,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
       dataUnusable: checker.refusesReads || checker.verifier.defersWrites,
       notServing: this.phase !== 'running' || removal.removed || !apiHealth.isRunning,
       unverified: !checker.verifier.isVerified,
-      applying: feed.stalledMs >= applyingMsMax,
+      applying: feed.stalledMs >= behindMs,
       notReady: !this.#isReady,
     };
   }

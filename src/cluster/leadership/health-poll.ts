@@ -2,12 +2,12 @@
 // it reads none. It uses the call `health` instead, which this module answers and makes.
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { NodeId } from '#raft/types.ts';
-import { rankingTickMs } from './limits.ts';
+import { behindMs, rankingTickMs } from './limits.ts';
 import type { RankWatch } from './rank-watch.ts';
 import { type Rank, ranks } from './ranks.ts';
 
-/** With a longer `stalledMs` or `diskMs`, 1.4 prefers another successor. */
-const [stalledMsMax, diskMsMax] = [1000, 500];
+/** With a longer `diskMs`, 1.4 prefers another successor. */
+const diskMsMax = 500;
 
 export const serveHealth = (calls: PeerCalls, watch: RankWatch): void =>
   calls.serve(peerCalls.health, () => {
@@ -31,7 +31,7 @@ export const pollIfOlder = async (
   if (health === undefined) return followers.record(name, undefined);
   const { wallMs, stalledMs, isFull, canServe = true, diskMs = 0 } = health;
   let rank: Rank = diskMs >= diskMsMax ? ranks.impaired : ranks.fit;
-  if (stalledMs >= stalledMsMax) rank = ranks.behind;
+  if (stalledMs >= behindMs) rank = ranks.behind;
   if (!canServe) rank = ranks.cannotWrite;
   if (isFull || diskMs >= electionMs) rank = ranks.cannotVote;
   followers.record(name, { rank, wallMs, isFull, applyingMs: stalledMs });

@@ -18,6 +18,7 @@ import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { Sequencer } from '#replication/sequencer.ts';
 import type { Logger } from '#telemetry/logger.ts';
 import type { Transport } from '#transport/transport.ts';
+import { behindMs } from './limits.ts';
 import type { Ranking } from './ranking.ts';
 
 /** How long the leader may take to acknowledge a transfer request. */
@@ -28,8 +29,6 @@ const transferMs = 5000;
 const electionWaitMs = 2000;
 /** Raft aborts a transfer after one election timeout (dissertation 3.10). */
 const electionsMax = 2;
-/** A successor has nearly applied the log if it needs no longer than this for the rest. */
-const nearlyAppliedMs = 1000;
 
 const inProgressError = (): CodedError =>
   new CodedError('not_ready', 'a leadership transfer is already in progress');
@@ -82,7 +81,7 @@ export class Leadership {
     const deadlineMs = clock.monotonicMs() + catchUpMs;
     this.#stopDeadlineMs = deadlineMs;
     const message = 'still serving, until a successor has applied the log (raft.catchUpMs)';
-    using _notice = setTimeout(() => log.info({ catchUpMs }, message), nearlyAppliedMs);
+    using _notice = setTimeout(() => log.info({ catchUpMs }, message), behindMs);
     await this.#awaitApplied('', deadlineMs);
   }
 
@@ -204,7 +203,7 @@ export class Leadership {
       await pollUntil(isIdle, Infinity, clock);
       if (!isWorthWaiting) return this.#transferTo(await this.#chooseAtDeadline(to));
       // Writes have gone on meanwhile, and one of them may have been long too.
-      const successor = await this.#awaitApplied(to, clock.monotonicMs() + nearlyAppliedMs);
+      const successor = await this.#awaitApplied(to, clock.monotonicMs() + behindMs);
       if (successor !== undefined) return this.#transferTo(successor);
       sequencer.resume();
     }
@@ -261,7 +260,7 @@ export class Leadership {
     const successor = this.#choose(to);
     if (this.#stopDeadlineMs !== undefined) return successor;
     const reply = await calls.tryCall(successor, peerCalls.describe, null, transferRequestMs);
-    if ((reply?.applyingMs ?? 0) < nearlyAppliedMs) return successor;
+    if ((reply?.applyingMs ?? 0) < behindMs) return successor;
     throw new CodedError('not_ready', `${successor} is still applying earlier writes`, {
       hint: 'Try again when "stockade nodes" shows that it has caught up.',
     });

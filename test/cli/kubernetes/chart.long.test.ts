@@ -208,17 +208,33 @@ test(
       eval_time: time,
       exp_samples: [{ labels: '{}', value }],
     });
+    const pods = (name: string, isVoter: number, ready: string) => [
+      { series: `stockade_node_ready{${node}, pod="${name}"}`, values: ready },
+      { series: `stockade_raft_voter{${node}, pod="${name}"}`, values: `${isVoter}x240` },
+    ];
+    const withoutReadReplica = {
+      interval: '1m',
+      input_series: [...pods('voters', 1, '5x240'), ...pods('replicas', 0, '1x240')],
+      promql_expr_test: [
+        {
+          expr: 'count by (severity) (ALERTS{alertstate="firing"})',
+          eval_time: '1h',
+          exp_samples: [{ labels: '{severity="ticket"}', value: 1 }],
+        },
+      ],
+    };
     const healthyForFourHours = {
       interval: '1m',
       input_series: [
-        { series: `stockade_node_ready{${node}}`, values: '7x240' },
+        ...pods('voters', 1, '5x240'),
+        ...pods('replicas', 0, '2x240'),
         { series: `stockade_alarm{${node}, alarm="token_expiring"}`, values: '0x240 1x240' },
         {
           series: `kube_cronjob_status_last_successful_time{${cronJob}}`,
           values: '0+60x240 14400x240',
         },
       ],
-      promql_expr_test: [firing('4h', 0), firing('5h', 2), firing('8h', 3)],
+      promql_expr_test: [firing('4h', 0), firing('5h', 3), firing('8h', 4)],
     };
     const cwd = temporaryDirectory(t);
     writeFileSync(
@@ -227,7 +243,7 @@ test(
     );
     writeFileSync(
       join(cwd, 'tests'),
-      JSON.stringify({ rule_files: ['rules'], tests: [healthyForFourHours] }),
+      JSON.stringify({ rule_files: ['rules'], tests: [healthyForFourHours, withoutReadReplica] }),
     );
     execFileSync('promtool', ['test', 'rules', 'tests'], { cwd });
   },

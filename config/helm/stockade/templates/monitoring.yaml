@@ -50,11 +50,19 @@ spec:
             summary: {{ quote "A certificate of {{ $labels.pod }} expires in less than two days" }}
             action: Run `stockade check` in that pod to see which, and the CronJob {{ $name }}-renew now. A node with an expired certificate cannot connect.
         - alert: StockadePodsNotReady
-          expr: (sum(stockade_node_ready{{ $nodes }}) or vector(0)) < {{ add .Values.voters .Values.readReplicas }}
+          expr: (sum(stockade_node_ready{{ $nodes }} and stockade_raft_voter == 1) or vector(0)) < {{ .Values.voters }}
           for: 5m
           labels: { severity: page, namespace: {{ quote .Release.Namespace }}, stockade_cluster: {{ $name }} }
           annotations:
-            summary: Pods of {{ $name }} are not ready, or cannot be scraped
+            summary: Voters of {{ $name }} are not ready, or cannot be scraped
+            action: Run `kubectl -n {{ .Release.Namespace }} logs POD` to see what a pod waits for.
+        - alert: StockadePodsNotReady
+          # No write depends on a read replica.
+          expr: (sum(stockade_node_ready{{ $nodes }} and stockade_raft_voter == 0) or vector(0)) < {{ .Values.readReplicas }}
+          for: 5m
+          labels: { severity: ticket, namespace: {{ quote .Release.Namespace }}, stockade_cluster: {{ $name }} }
+          annotations:
+            summary: Read replicas of {{ $name }} are not ready, or cannot be scraped
             action: Run `kubectl -n {{ .Release.Namespace }} logs POD` to see what a pod waits for.
         - alert: StockadeRenewalStopped
           # Also fires if the CronJob is suspended, is deleted or has never succeeded.

@@ -39,8 +39,8 @@ export interface AuthorizerOptions {
   readonly origin?: Origin;
   /** Whether the cluster enforces foreign keys. */
   readonly foreignKeys?: boolean;
-  /** Runs the work that undoes the DDL of an earlier request. */
-  readonly loadSchema?: (work: () => void) => void;
+  /** Runs work whose cost follows the schema, such as undoing the DDL of an earlier request. */
+  readonly loadSchema?: <Result>(work: () => Result) => Result;
 }
 
 /** Authorizes requests against one version of the schema at a time. */
@@ -50,7 +50,7 @@ export class Authorizer {
   readonly #schemaDb: SchemaDb;
   readonly #origin: Origin;
   readonly #foreignKeys: boolean;
-  readonly #loadSchema: (work: () => void) => void;
+  readonly #loadSchema: NonNullable<AuthorizerOptions['loadSchema']>;
   /** State of the request being authorized. */
   #state = initialState(false, false);
   #describe = false;
@@ -177,7 +177,9 @@ export class Authorizer {
     const used = real.describes ?? (parsed.pragma === undefined ? real.reads : []);
     if (!used.some((name) => names.includes(foldCase(name)))) return real;
     if (!isDeepStrictEqual(this.#grantedViews?.names, names)) this.#forgetGrantedViews();
-    this.#grantedViews ??= new GrantedViews(names, this.#schemaDb);
+    this.#grantedViews ??= new GrantedViews(names, this.#schemaDb, (objects) =>
+      this.#loadSchema(() => new SchemaDb(objects)),
+    );
     return this.#grantedViews.apply(real, (schemaDb) => {
       schemaDb.configure({ ...this.#state.settings, ['foreign_keys']: false });
       return this.#authorizeByPreparing(parsed, schemaDb);

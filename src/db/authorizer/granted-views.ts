@@ -16,7 +16,9 @@ import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
 import type { Allowed, AuthorizationResult } from '#protocol/authorization.ts';
 import { foldCase, quoteName } from '#sql/names.ts';
 import { barrierClause, viewShapeOf, withBooleansAsNames } from '#sql/view-shape.ts';
-import { SchemaDb } from './schema-database.ts';
+import type { SchemaDb } from './schema-database.ts';
+
+type OpenSchema = (objects: readonly SchemaObject[]) => SchemaDb;
 
 /** The grants of one user, for one version of the schema. */
 export class GrantedViews {
@@ -27,12 +29,15 @@ export class GrantedViews {
   readonly #granted = new Set<string>();
   readonly #problems = new Map<string, string>();
 
-  /** @param schemaDb has the real schema */
-  constructor(names: readonly string[], schemaDb: SchemaDb) {
+  /**
+   * @param schemaDb has the real schema
+   * @param open makes a database with a variant of it
+   */
+  constructor(names: readonly string[], schemaDb: SchemaDb, open: OpenSchema) {
     this.names = names;
     const realObjects = schemaDb.objects();
     using cleanUp = new DisposableStack();
-    const withoutBooleans = openWithoutBooleans(realObjects);
+    const withoutBooleans = openWithoutBooleans(realObjects, open);
     cleanUp.defer(() => withoutBooleans?.close());
     const objects = realObjects.map((object) => {
       const name = foldCase(object.name);
@@ -45,7 +50,7 @@ export class GrantedViews {
       this.#granted.add(name);
       return standIn;
     });
-    this.#withStandIns = new SchemaDb(objects);
+    this.#withStandIns = open(objects);
   }
 
   /**
@@ -76,11 +81,14 @@ export class GrantedViews {
 }
 
 /** The schema in which views read TRUE and FALSE only as names. Undefined if none has them. */
-const openWithoutBooleans = (objects: readonly SchemaObject[]): SchemaDb | undefined => {
+const openWithoutBooleans = (
+  objects: readonly SchemaObject[],
+  open: OpenSchema,
+): SchemaDb | undefined => {
   const changed = objects.map((object) =>
     object.type === 'view' ? { ...object, sql: withBooleansAsNames(object.sql) } : object,
   );
-  return isDeepStrictEqual(changed, objects) ? undefined : new SchemaDb(changed);
+  return isDeepStrictEqual(changed, objects) ? undefined : open(changed);
 };
 
 /**

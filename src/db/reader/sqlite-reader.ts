@@ -549,16 +549,17 @@ export class Reader {
     return authorizer;
   }
 
-  readonly #loadSchema = (work: () => void): void => {
+  readonly #loadSchema = <Result>(work: () => Result): Result => {
     const { schemaEvents } = this.#options;
     schemaEvents?.loadingSchema();
-    work();
+    const result = work();
     const { engine } = this.#connection;
     const objects = Number(engine.value(objectCountSql));
     this.#versionQuery =
       objects < largeSchemaObjects ? undefined : engine.prepare('PRAGMA main.schema_version');
     this.#schemaVersion = this.#versionQuery?.all(noBindings, false)[0]?.[0];
     schemaEvents?.schemaLoaded(objects);
+    return result;
   };
 
   #invalidateSchema(): void {

@@ -14,8 +14,8 @@ const authorizeMs = { base: 2000, perText: 5, perDdl: 250, perKiB: 10 };
 const ordinarySchemaObjects = 2000;
 /** For loading the schema, which takes about 0.1 ms of CPU time for each object. */
 const schemaLoadLimits = { cpuMs: 60_000, stalledMs: 60_000 };
-/** For one job, the connection may load it twice, and so may the authorizer. */
-export const schemaLoadsMax = 4;
+/** For one job, the connection, the authorizer and the granted views may each load it twice. */
+export const schemaLoadsMax = 6;
 /**
  * Longer SQL is not searched for DDL, because that would block the API server. Only the deadline
  * limits its CPU time.

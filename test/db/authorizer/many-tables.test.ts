@@ -6,11 +6,12 @@ import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
 import { Authorizer } from '#db/authorizer/authorizer.ts';
 import { SchemaDb } from '#db/authorizer/schema-database.ts';
+import { openReader } from '#db/reader/sqlite-reader.ts';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { CodedError } from '#errors.ts';
-import { executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
+import { effects, executeJson, queryJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 const tableCount = 600;
 
@@ -71,6 +72,20 @@ test('a large schema is complete, also after DDL that was undone', (t) => {
   }
 });
 
+test('the copy of the schema for granted views is reported as a load, and is kept', (t) => {
+  let loads = 0;
+  const loadSchema = <Result>(work: () => Result): Result => {
+    loads += 1;
+    return work();
+  };
+  const authorizer = new Authorizer(schema, { loadSchema });
+  t.after(() => authorizer.close());
+  for (const text of ['SELECT a FROM v', 'SELECT count(*) FROM v']) {
+    const [result] = authorizer.authorize({ texts: [text], views: ['v'] });
+    assert.deepEqual([result?.kind === 'allowed' && result.views, loads], [['v'], 1]);
+  }
+});
+
 test('a long series of CREATEs hides no object from the statements among or after them', (t) => {
   const authorizer = new Authorizer(schema);
   t.after(() => authorizer.close());
@@ -126,4 +141,23 @@ test('a writer sets up the checks of many tables at once, and SQL cannot tell', 
   assert.match(executeJson(writer, [tooLarge]), /rowid_space_exhausted/);
   const statements = exec.mock.calls.map(({ arguments: [text] }) => text).join();
   assert.equal(statements.match(/(?:CREATE TEMP|DROP) TRIGGER/g), null);
+});
+
+test('a reader reports when SQLite loads a large schema again, so that no read is charged', (t) => {
+  const dataDirectory = temporaryDirectory(t);
+  const writer = writerIn(t, dataDirectory);
+  executeJson(writer, tablesSql(350), { transaction: true });
+  const schemaEvents = { loadingSchema: t.mock.fn(), schemaLoaded: t.mock.fn() };
+  const reader = openReader({ dataDirectory, schemaEvents, ...effects });
+  t.after(() => reader.close());
+  const loadsOfRead = (): number => {
+    schemaEvents.schemaLoaded.mock.resetCalls();
+    queryJson(reader, ['SELECT 1']);
+    return schemaEvents.schemaLoaded.mock.callCount();
+  };
+  assert.ok(loadsOfRead() > 0);
+  assert.equal(loadsOfRead(), 0);
+  executeJson(writer, ['CREATE TABLE more(a)']);
+  // Once before SQLite's first statement would do it unnoticed, and once for the reader's caches.
+  assert.equal(loadsOfRead(), 2);
 });

@@ -14,6 +14,7 @@ import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { Cluster, eventually, retryDuringElection, timeoutMs } from '#test/e2e/support/cluster.ts';
+import { childOf } from '#test/e2e/support/process-tree.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { joins, tables, totalRows } from './chinook-queries.ts';
 
@@ -246,30 +247,27 @@ test('a single node', async (t) => {
   });
 });
 
-test('a load survives the death of the leader and reaches a node that was down', async (t) => {
+/** Whether the node with this data directory has stored some chunks of a load. */
+const isLoadInProgress = (data: string): boolean => {
+  let database: Database.Database | undefined;
+  try {
+    const path = join(data, 'db', readFileSync(join(data, 'db', 'CURRENT'), 'utf8').trim());
+    database = new Database(join(path, 'state.sqlite'), { readonly: true });
+    return Number(database.prepare('SELECT count(*) FROM _stockade_load').pluck().get()) > 2;
+  } catch {
+    // A finished load removes this database.
+    return false;
+  } finally {
+    database?.close();
+  }
+};
+
+test('a load survives kills of the leader, a follower and the writer, and reaches every node', async (t) => {
   const { at: leader } = await cluster.waitForLeader();
   const [follower, other] = [(leader + 1) % 3, (leader + 2) % 3];
-  const { nodes } = cluster.file;
-  const dead = nodes[leader];
-  assert.ok(dead !== undefined);
+  const nodeAt = (at: number) => cluster.file.nodes[at] ?? assert.fail();
   await cluster.execute(leader, ['CREATE TABLE old(x)']);
-  const bytes = chinookFile(t, 8000);
-  const expected = digestOf(t, bytes);
-  const isLoadInProgress = (): boolean => {
-    const { data } = nodes[other] ?? { data: '' };
-    let database: Database.Database | undefined;
-    try {
-      const path = join(data, 'db', readFileSync(join(data, 'db', 'CURRENT'), 'utf8').trim());
-      database = new Database(join(path, 'state.sqlite'), { readonly: true });
-      return Number(database.prepare('SELECT count(*) FROM _stockade_load').pluck().get()) > 2;
-    } catch {
-      // A finished load removes this database.
-      return false;
-    } finally {
-      database?.close();
-    }
-  };
-  const startLoad = () => {
+  const startLoad = (bytes: Buffer) => {
     const load = { isFinished: false, sent: send(cluster, follower, 'POST', '/db/load', bytes) };
     const markFinished = (): void => {
       load.isFinished = true;
@@ -277,26 +275,41 @@ test('a load survives the death of the leader and reaches a node that was down',
     load.sent.then(markFinished, markFinished);
     return load;
   };
-  await cluster.queryReplica(other, 'SELECT 1');
-  assert.equal(isLoadInProgress(), false);
-  let loading = startLoad();
-  await eventually('a load is in progress', async () => {
-    if (isLoadInProgress()) return true;
-    // The load finished before it was observed.
-    if (loading.isFinished) loading = startLoad();
-    return false;
-  });
-  await killPid(dead.pid, 'SIGKILL');
-  const loaded = await loading.sent;
-  assert.equal(loaded.status, 200, loaded.bytes.toString());
-  for (const at of [follower, other]) {
-    assert.equal(digestOf(t, await downloadBackup(cluster, at)), expected, `node ${at}`);
-  }
+  /** Loads a file with this many extra rows. `restart` runs after the survivors are checked. */
+  const loadWhileKilling = async (pid: number, rows: number, restart?: () => void) => {
+    const bytes = chinookFile(t, rows);
+    const expected = digestOf(t, bytes);
+    await cluster.queryReplica(other, 'SELECT 1');
+    assert.equal(isLoadInProgress(nodeAt(other).data), false);
+    let loading = startLoad(bytes);
+    await eventually('a load is in progress', async () => {
+      if (isLoadInProgress(nodeAt(other).data)) return true;
+      // The load finished before it was observed.
+      if (loading.isFinished) loading = startLoad(bytes);
+      return false;
+    });
+    await killPid(pid, 'SIGKILL');
+    const loaded = await loading.sent;
+    assert.equal(loaded.status, 200, loaded.bytes.toString());
+    for (const at of [follower, other]) {
+      assert.equal(digestOf(t, await downloadBackup(cluster, at)), expected, `node ${at}`);
+    }
+    restart?.();
+    await eventually(
+      'the first leader has the loaded data',
+      async () => (await countRows(cluster, leader, 'ballast')) === rows,
+    );
+    assert.equal(digestOf(t, await downloadBackup(cluster, leader)), expected);
+  };
 
-  startNode(t, dead.config);
-  await eventually(
-    'the restarted node has the loaded data',
-    async () => (await countRows(cluster, leader, 'ballast')) === 8000,
-  );
-  assert.equal(digestOf(t, await downloadBackup(cluster, leader)), expected);
+  let { pid } = nodeAt(leader);
+  const restart = (): void => {
+    pid = startNode(t, nodeAt(leader).config).pid ?? assert.fail();
+  };
+  await loadWhileKilling(pid, 8000, restart);
+  // That node has come back as a follower.
+  await loadWhileKilling(pid, 8001, restart);
+  const { at } = await cluster.waitForLeader();
+  const writer = childOf(at === leader ? pid : nodeAt(at).pid, 'stockade-writer');
+  await loadWhileKilling(writer ?? assert.fail(), 8002);
 });

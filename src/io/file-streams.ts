@@ -6,6 +6,7 @@ import type { Readable } from 'node:stream';
 import { systemErrorCode } from './file-system.ts';
 
 const privateMode = 0o600;
+const streamChunkBytes = 256 * 1024;
 
 /** Syncs a file or directory asynchronously. Rejects with a system error. */
 export const syncPath = async (path: string): Promise<void> => {
@@ -46,7 +47,7 @@ export const openStream = async (
   path: string,
 ): Promise<{ readonly stream: Readable; readonly bytes: number }> => {
   const { size } = await stat(path);
-  return { stream: createReadStream(path), bytes: size };
+  return { stream: createReadStream(path, { highWaterMark: streamChunkBytes }), bytes: size };
 };
 
 /**

@@ -47,7 +47,6 @@ const tightLimits = {
   bytesPerCollection: 2 * mib,
   oldBufferBytes: 10 * mib,
 };
-const relaxedLimits = { bytesPerCollection: 8 * mib, oldBufferBytes: 48 * mib };
 let limits = tightLimits;
 /** More at once is one message that is still in use. A full collection would only delay others. */
 const chunkBytesMax = 6 * mib;
@@ -62,7 +61,7 @@ let liveBufferBytes = Infinity;
  * 64 MiB of them pile up in each process on their way. Every link calls it.
  */
 export const countBulk = (bytes: number): void => {
-  if (bytes >= largeMessageBytes && mayRelax) relax();
+  if (bytes >= largeMessageBytes && relaxedGarbageBytes > 0) relax();
   bulkBytes += bytes;
   if (bulkBytes < limits.bytesPerCollection) return;
   bulkBytes = 0;
@@ -76,39 +75,42 @@ export const countBulk = (bytes: number): void => {
   } else liveBufferBytes = Math.min(liveBufferBytes, bufferBytes);
 };
 
-/** From this budget on, the garbage that `relax` allows is at most a tenth of it. */
-const relaxedBudgetBytesMin = 1024 * mib;
 /** Batches of small writes stay below this. */
 const largeMessageBytes = 192 * 1024;
-/** V8 counts buffers against the growth of the heap, so this must exceed `relaxedLimits`. */
-const relaxedGrowthBytes = 80 * mib;
 const relaxedMs = 2000;
-let mayRelax = false;
-let relaxation: { readonly growthPercent: number; readonly timer: NodeJS.Timeout } | undefined;
+/** With less than the minimum, the collections that are saved would not be worth the memory. */
+const relaxedGarbage = { budgetShare: 1 / 16, bytesMin: 64 * mib, bytesMax: 160 * mib };
+/** 0 if this thread must always keep `tightLimits`. */
+let relaxedGarbageBytes = 0;
+/** Set while the limits are relaxed. */
+let relaxTimer: NodeJS.Timeout | undefined;
 
 /**
- * Lets this thread keep more garbage while large messages pass, if the node's budget has room for
- * that. A node holds each entry until it is old, so it would mark its whole heap for each megabyte.
+ * Lets this thread keep more garbage while large messages pass, if its budget has room for that. A
+ * node holds each entry until it is old, so it would mark its whole heap for each megabyte.
  */
 export const fitCollectionsToBudget = (budgetBytes: number): void => {
-  mayRelax = budgetBytes >= relaxedBudgetBytesMin;
+  const { budgetShare, bytesMin, bytesMax } = relaxedGarbage;
+  const bytes = Math.min(budgetBytes * budgetShare, bytesMax);
+  relaxedGarbageBytes = bytes < bytesMin ? 0 : bytes;
 };
 
 const relax = (): void => {
-  limits = relaxedLimits;
-  relaxation ??= {
-    growthPercent: Math.ceil((100 * relaxedGrowthBytes) / oldGenerationBytes()),
-    timer: setTimeout(tighten, relaxedMs).unref(),
-  };
-  relaxation.timer.refresh();
-  applyHeapGrowth(Math.max(relaxation.growthPercent, growthPercent.usual));
+  if (relaxTimer !== undefined) {
+    relaxTimer.refresh();
+    return;
+  }
+  relaxTimer = setTimeout(tighten, relaxedMs).unref();
+  // V8 counts buffers against the growth of the heap, so they get only a part of it.
+  limits = { bytesPerCollection: 8 * mib, oldBufferBytes: 0.6 * relaxedGarbageBytes };
+  applyHeapGrowth(growthPercent.wanted);
 };
 
 /** The next bytes that are counted collect what has piled up. */
 const tighten = (): void => {
   limits = tightLimits;
-  relaxation = undefined;
-  resetHeapGrowth();
+  relaxTimer = undefined;
+  applyHeapGrowth(growthPercent.wanted);
 };
 
 /** A measurement takes about 10 µs. */
@@ -236,9 +238,15 @@ const startupMs = 4000;
 const growthPercentMin = 20;
 
 /** The flag belongs to the process. 0 lets V8 choose. */
-const growthPercent = { usual: 0, current: 0 };
+const growthPercent = { usual: 0, wanted: 0, current: 0 };
 
-const applyHeapGrowth = (percent: number): void => {
+const percentOfHeap = (bytes: number): number => Math.floor((100 * bytes) / oldGenerationBytes());
+
+/** While large messages pass, the heap may grow by more than `wantedPercent`. */
+const applyHeapGrowth = (wantedPercent: number): void => {
+  growthPercent.wanted = wantedPercent;
+  const relaxedPercent = relaxTimer === undefined ? 0 : percentOfHeap(relaxedGarbageBytes);
+  const percent = Math.max(wantedPercent, relaxedPercent);
   if (percent === growthPercent.current) return;
   growthPercent.current = percent;
   setFlagsFromString(`--heap-growing-percent=${percent}`);
@@ -262,7 +270,7 @@ export const setHeapGrowth = (percent: number): void => {
  * This is no hard limit: V8 reads the percentage at the end of its next full collection.
  */
 export const limitHeapGrowth = (garbageBytes: number): void => {
-  const fittingPercent = Math.floor((100 * garbageBytes) / oldGenerationBytes());
+  const fittingPercent = percentOfHeap(garbageBytes);
   applyHeapGrowth(Math.min(Math.max(fittingPercent, growthPercentMin), growthPercent.usual));
 };
 

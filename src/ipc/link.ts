@@ -10,7 +10,7 @@ export interface ByteStream {
   /** True if the stream closed, possibly before listeners were attached. */
   readonly destroyed?: boolean;
   /** Calls `onWritten` asynchronously once the kernel has accepted the bytes. */
-  write(bytes: Buffer, onWritten?: () => void): boolean;
+  write(bytes: Uint8Array, onWritten?: () => void): boolean;
   on(event: 'data', listener: (chunk: Buffer) => void): unknown;
   on(event: 'close', listener: () => void): unknown;
   on(event: 'error', listener: (error: Error) => void): unknown;
@@ -110,7 +110,7 @@ export class Link {
     if (this.#closed || this.#queue.bytes === 0) return this.#stream.writableLength === 0;
     this.#pendingWrites += 1;
     countBulk(this.#queue.bytes);
-    this.#stream.write(this.#queue.take(), this.#onWritten);
+    this.#queue.writeTo(this.#stream, this.#onWritten);
     return this.#stream.writableLength === 0;
   }
 

@@ -23,9 +23,24 @@ const fitsRecord = (object: Record<string, unknown>): boolean => {
   return fields <= recordFieldsMax;
 };
 
-/** All packers share a buffer that never shrinks, so it is replaced after a larger message. */
-const reusedBytesMax = 256 * 1024;
+/**
+ * All packers share a buffer, which grows to four times the size of a message and never shrinks. So
+ * it is replaced after a large message. After a chunk of bulk data, that waits until no more
+ * follow: a new buffer for each would make V8 collect four times as often.
+ */
+const [reusedBytesMax, chunkBytesMax] = [256 * 1024, 1280 * 1024];
+const chunkPauseMs = 1000;
 const freshBufferBytes = 8 * 1024;
+
+const shrinkBuffer = (): void => new Packr().useBuffer(Buffer.allocUnsafeSlow(freshBufferBytes));
+
+let shrinkTimer: NodeJS.Timeout | undefined;
+
+const shrinkBufferAfter = (frameBytes: number): void => {
+  if (frameBytes > chunkBytesMax) shrinkBuffer();
+  else if (frameBytes > reusedBytesMax)
+    shrinkTimer = shrinkTimer?.refresh() ?? setTimeout(shrinkBuffer, chunkPauseMs).unref();
+};
 
 export const messageTooLarge = (): CodedError =>
   new CodedError(
@@ -55,8 +70,7 @@ export class MessageCodec {
   encode(message: unknown, isChecked = false): Buffer {
     try {
       const frame = this.#packer.pack(message);
-      if (frame.length > reusedBytesMax)
-        this.#packer.useBuffer(Buffer.allocUnsafeSlow(freshBufferBytes));
+      shrinkBufferAfter(frame.length);
       // Each value takes at least a byte, so those of a short frame need not be counted.
       const hasTooManyValues = isChecked && frame.length > messageValuesMax && !isPlainData(frame);
       if (hasTooManyValues || frame.length > resultFrameBytesMax) throw messageTooLarge();

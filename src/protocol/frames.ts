@@ -3,30 +3,71 @@
 
 const lengthBytes = 4;
 
+/** From this size on, a write of its own costs less than a copy of the payload. */
+const separateBytesMin = 128 * 1024;
+
+interface Frame {
+  readonly payload: Uint8Array;
+  readonly kind: number | undefined;
+}
+
+interface FrameSink {
+  write(bytes: Uint8Array, onWritten?: () => void): unknown;
+}
+
+const headerBytesOf = ({ kind }: Frame): number => lengthBytes + (kind === undefined ? 0 : 1);
+
+/** Encodes frames into `bytes`, which may end after the last header. */
+const encodeFrames = (frames: readonly Frame[], bytes: Buffer): Buffer => {
+  let offset = 0;
+  for (const { payload, kind } of frames) {
+    offset = bytes.writeUInt32LE(payload.length + (kind === undefined ? 0 : 1), offset);
+    if (kind !== undefined) offset = bytes.writeUInt8(kind, offset);
+    if (offset < bytes.length) bytes.set(payload, offset);
+    offset += payload.length;
+  }
+  return bytes;
+};
+
 /** Collects frames for one write. */
 export class FrameQueue {
   /** The size of the queued frames, with their lengths. */
   bytes = 0;
-  #frames: { readonly payload: Uint8Array; readonly kind: number | undefined }[] = [];
+  #frames: Frame[] = [];
 
-  /** `payload` must not change until it is taken. */
+  /** `payload` must not change until it has been written. */
   push(payload: Uint8Array, kind?: number): void {
-    this.#frames.push({ payload, kind });
-    this.bytes += lengthBytes + (kind === undefined ? 0 : 1) + payload.length;
+    const frame = { payload, kind };
+    this.#frames.push(frame);
+    this.bytes += headerBytesOf(frame) + payload.length;
   }
 
   /** Returns the encoded frames, and empties the queue. */
   take(): Buffer {
-    const bytes = Buffer.allocUnsafe(this.bytes);
-    let offset = 0;
-    for (const { payload, kind } of this.#frames) {
-      offset = bytes.writeUInt32LE(payload.length + (kind === undefined ? 0 : 1), offset);
-      if (kind !== undefined) offset = bytes.writeUInt8(kind, offset);
-      bytes.set(payload, offset);
-      offset += payload.length;
-    }
+    const bytes = encodeFrames(this.#frames, Buffer.allocUnsafe(this.bytes));
     this.clear();
     return bytes;
+  }
+
+  /** Writes the frames, and empties the queue. `onWritten` goes with the last write. */
+  writeTo(sink: FrameSink, onWritten?: () => void): void {
+    if (this.bytes < separateBytesMin) {
+      sink.write(this.take(), onWritten);
+      return;
+    }
+    const frames = this.#frames;
+    this.clear();
+    let [first, joinedBytes] = [0, 0];
+    for (const [at, frame] of frames.entries()) {
+      const isSeparate = frame.payload.length >= separateBytesMin;
+      const isLast = at === frames.length - 1;
+      joinedBytes += headerBytesOf(frame) + (isSeparate ? 0 : frame.payload.length);
+      if (!isSeparate && !isLast) continue;
+      const joined = encodeFrames(frames.slice(first, at + 1), Buffer.allocUnsafe(joinedBytes));
+      if (isSeparate) sink.write(joined);
+      sink.write(isSeparate ? frame.payload : joined, isLast ? onWritten : undefined);
+      [first, joinedBytes] = [at + 1, 0];
+    }
   }
 
   clear(): void {

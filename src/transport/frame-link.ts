@@ -9,7 +9,7 @@ import { keepaliveIntervalMs } from './limits.ts';
 /** The subset of a socket that a link uses. */
 export interface ByteStream {
   readonly writableLength: number;
-  write(bytes: Buffer): boolean;
+  write(bytes: Uint8Array): boolean;
   on(event: 'data', listener: (chunk: Buffer) => void): unknown;
 }
 
@@ -125,7 +125,7 @@ export class FrameLink {
     if (this.#queue.bytes === 0) return;
     this.#flushes += 1;
     countBulk(this.#queue.bytes);
-    this.#stream.write(this.#queue.take());
+    this.#queue.writeTo(this.#stream);
   }
 
   /** Stops reading and writing, and discards buffered data. */

@@ -1,5 +1,6 @@
 // Restores from archives of a real database, both intact and damaged.
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import {
   copyFileSync,
   existsSync,
@@ -7,6 +8,7 @@ import {
   readFileSync,
   renameSync,
   rmSync,
+  statSync,
   writeFileSync,
 } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -240,6 +242,21 @@ test('small segments are merged, also under a reader, and overlaps do no harm', 
   // A deposed leader stores some entries again.
   await database.archive(entries.slice(120, 128));
   assert.equal(rangesOf(await readCatalog(store)).length, 1);
+  assert.equal((await database.restore({})).content, database.contentHash());
+});
+
+test('a large segment is stored once, and is compressed unless its data is random', async (t) => {
+  const { database } = await withThreeSegments(t);
+  const storedBytesOf = async (value: Buffer): Promise<number> => {
+    const index = database.write([['INSERT INTO t(a) VALUES(?)', value]]);
+    await database.archive();
+    const { segments } = await readCatalog(database.store);
+    const { name = '' } = segments.find(({ lastIndex }) => lastIndex === index) ?? {};
+    return statSync(join(database.storePath, name)).size;
+  };
+  const bytes = 1200 * 1024;
+  assert.ok((await storedBytesOf(randomBytes(bytes))) > bytes);
+  assert.ok((await storedBytesOf(Buffer.alloc(bytes, 'text'))) < bytes / 10);
   assert.equal((await database.restore({})).content, database.contentHash());
 });
 

@@ -6,7 +6,7 @@ import { FrameLink, frameOf } from '#transport/frame-link.ts';
 /** A link with scripted input and recorded output. */
 const linkWith = (frameBytesMax: number) => {
   let receive: (chunk: Buffer) => void = () => assert.fail('no listener is registered');
-  const written: Buffer[] = [];
+  const written: Uint8Array[] = [];
   const events: string[] = [];
   const link = new FrameLink(
     {
@@ -28,6 +28,19 @@ const linkWith = (frameBytesMax: number) => {
 };
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+
+test('a large payload is written without a copy, and in order with the frames around it', async () => {
+  const [large, small, empty] = [Buffer.alloc(200_000, 'x'), Buffer.from('a'), Buffer.of()];
+  const many = Array.from({ length: 3 }, () => Buffer.alloc(60_000, 'y'));
+  for (const payloads of [[large], [small, large, large, small, empty], [empty, large], many]) {
+    const { link, written } = linkWith(100);
+    for (const payload of payloads) link.send(1, payload);
+    await turn();
+    const expected = Buffer.concat(payloads.map((payload) => frameOf(1, payload)));
+    assert.ok(Buffer.concat(written).equals(expected));
+    assert.equal(written.includes(large), payloads.includes(large));
+  }
+});
 
 test('frames sent in one event loop turn are batched into one write', async () => {
   const { link, written } = linkWith(100);

@@ -25,6 +25,8 @@ import { refuseNewerFormat } from '#version.ts';
 /** Small segments are merged at either limit, or a store would gain an object every second. */
 const mergeBytes = 4 * 1024 * 1024;
 const mergeCount = 128;
+/** A segment of this size is not merged with later ones, which would compress it a second time. */
+const partBytesMax = 1024 * 1024;
 
 /** Far above `mergeBytes` plus the largest entry. */
 const segmentBytesMax = 64 * 1024 * 1024;
@@ -58,6 +60,22 @@ export const firstSegmentOf = (entries: readonly Entry[]): readonly Entry[] => {
 
 const checksumOf = (stem: string, content: Buffer): string =>
   createHash('sha256').update(stem).update(content).digest('hex').slice(0, 32);
+
+/** The size of zlib's window. */
+const sampleBytes = 32 * 1024;
+
+/** zlib is slowest on data that it cannot shrink, such as pictures, so a sample is tried first. */
+const isIncompressible = (batch: Buffer): boolean => {
+  if (batch.length < 4 * sampleBytes) return false;
+  const sample = batch.subarray(batch.length >> 1).subarray(0, sampleBytes);
+  return gzipSync(sample, { level: constants.Z_BEST_SPEED }).length > 0.95 * sampleBytes;
+};
+
+const compress = (batch: Buffer): Buffer =>
+  gzipSync(batch, {
+    level: isIncompressible(batch) ? constants.Z_NO_COMPRESSION : constants.Z_BEST_SPEED,
+    chunkSize: Math.min(Math.max(batch.length, constants.Z_DEFAULT_CHUNK), 256 * 1024),
+  });
 
 /** Appends to the archive, for one leader. */
 export class SegmentWriter {
@@ -120,7 +138,7 @@ export class SegmentWriter {
     const lastWithWrites = this.#parts.findLastIndex(({ segment }) => !hasOnlyBarriers(segment));
     const parts = hasWrites ? this.#parts : this.#parts.slice(lastWithWrites + 1);
     const bytes = parts.reduce((sum, part) => sum + part.batch.length, batch.length);
-    if (bytes < mergeBytes && parts.length < mergeCount) {
+    if (batch.length < partBytesMax && bytes < mergeBytes && parts.length < mergeCount) {
       const segment = await this.#put(own, batch);
       this.#parts.push({ segment, batch });
       return segment;
@@ -136,7 +154,7 @@ export class SegmentWriter {
         }),
       },
       // Concatenated protobuf messages are one message.
-      Buffer.concat([...parts.map((part) => part.batch), batch]),
+      parts.length === 0 ? batch : Buffer.concat([...parts.map((part) => part.batch), batch]),
     );
     this.#parts = [];
     for (const { segment } of parts) this.#obsolete.add(segment.name);
@@ -177,7 +195,7 @@ export class SegmentWriter {
 
   async #put(fields: SegmentFields, batch: Buffer): Promise<Segment> {
     const recipients = this.#recipients;
-    const compressed = gzipSync(batch, { level: constants.Z_BEST_SPEED });
+    const compressed = compress(batch);
     const content = recipients
       ? await buffer(encrypt(Readable.from([compressed]), recipients))
       : compressed;

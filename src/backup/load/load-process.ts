@@ -107,7 +107,8 @@ async function* joinIntoBlocks(chunks: AsyncIterable<Buffer>): AsyncGenerator<Bu
     pending.push(chunk);
     bytes += chunk.length;
     if (bytes < blockBytes) continue;
-    yield Buffer.concat(pending.splice(0));
+    yield pending.length === 1 ? chunk : Buffer.concat(pending);
+    pending.length = 0;
     bytes = 0;
   }
   if (bytes > 0) yield Buffer.concat(pending);

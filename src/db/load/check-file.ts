@@ -45,10 +45,10 @@ export const withFileErrors = <Result>(work: () => Result): Result => {
 };
 
 /**
- * @param rebuildsIndexes the caller compares each index with its table afterwards
+ * @param checksPages false if the caller runs integrity_check, which reads them all again
  * @throws CodedError `bad_request` for an invalid file; MachineError for a local fault
  */
-export const checkFile = (path: string, files: FileSystem, rebuildsIndexes = false): void => {
+export const checkFile = (path: string, files: FileSystem, checksPages = true): void => {
   checkHeader(path, files, invalidFileError);
   withFileErrors(() => {
     using engine = openEngine(path, { readonly: true });
@@ -56,7 +56,7 @@ export const checkFile = (path: string, files: FileSystem, rebuildsIndexes = fal
     applySettings(engine, readerSettings);
     checkSchema(engine, invalidFileError);
     checkSchemaRows(engine);
-    checkContent(engine, rebuildsIndexes);
+    checkContent(engine, checksPages);
   });
 };
 
@@ -64,7 +64,7 @@ export const checkFile = (path: string, files: FileSystem, rebuildsIndexes = fal
 const reservedNameSql = `SELECT name FROM sqlite_schema
   WHERE '_stockade_' IN (substr(lower(name), 1, 10), substr(lower(tbl_name), 1, 10))`;
 
-const checkContent = (engine: Engine, rebuildsIndexes: boolean): void => {
+const checkContent = (engine: Engine, checksPages: boolean): void => {
   const reservedName = engine.value(reservedNameSql);
   if (reservedName !== undefined)
     throw invalidFileError(`the name ${String(reservedName)} is reserved`);
@@ -72,7 +72,7 @@ const checkContent = (engine: Engine, rebuildsIndexes: boolean): void => {
   if (encoding !== 'UTF-8') throw invalidFileError(`its encoding is ${encoding}, not UTF-8`);
   // The schema is authorized, so its expressions may now run as they will in the writer.
   using _functions = defineDeterministicFunctions(engine);
-  checkPages(engine, rebuildsIndexes);
+  if (checksPages) checkPages(engine);
   const table = findExhaustedTable(engine);
   if (table !== undefined) throw invalidFileError(`the rowids of its table ${table} are used up`);
   const index = findFullIndex(engine);
@@ -88,7 +88,10 @@ const libsqlIndexesSql = `SELECT name FROM sqlite_schema
   WHERE type = 'index' AND instr(lower(sql), 'libsql_vector_idx')
     AND name || '_shadow' IN (SELECT name FROM sqlite_schema WHERE type = 'table')`;
 
-/** @throws CodedError `bad_request` if a page is damaged, or an index that is kept lacks entries */
+/**
+ * @param rebuildsIndexes the caller compares each index with its table afterwards
+ * @throws CodedError `bad_request` if a page is damaged, or an index that is kept lacks entries
+ */
 export const checkPages = (engine: Engine, rebuildsIndexes = false): void => {
   const damage = findPageDamage(engine);
   if (damage === undefined) return;

@@ -66,7 +66,7 @@ export const convertFile = (
   withFileErrors(() => convertEncoding(from, to, files));
   validateAndVacuum(from, to, !isOwn);
   withFileErrors(() => dropInternalTables(to, isOwn));
-  checkFile(to, files, !isOwn);
+  checkFile(to, files, false);
   const rebuiltTables = withFileErrors(() => rebuildIndexes(to, !isOwn));
   return { ...hashFile(to, files), rebuiltTables };
 };

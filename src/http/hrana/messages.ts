@@ -300,11 +300,20 @@ const valueFrom = (json: Type.Static<typeof value>): Value => {
   if (json.type !== 'blob') return json.value;
   const isMisplaced = typeof json.base64 !== 'string' && (json.value ?? null) !== null;
   const unpadded = (json.base64 ?? '').replace(/={1,2}$/, '');
-  // Node's decoder would silently skip both of these, and a damaged blob would be stored.
-  const hasInvalidCharacter = /[^A-Za-z\d+/]/.test(unpadded);
-  const hasIncompleteByte = unpadded.length % 4 === 1;
-  if (isMisplaced || hasInvalidCharacter || hasIncompleteByte) {
+  const blob = Buffer.from(unpadded, 'base64');
+  if (isMisplaced || !isWholeOf(blob, unpadded))
     throw malformed('the base64 of a blob', 'valid base64');
-  }
-  return Buffer.from(unpadded, 'base64');
+  return blob;
+};
+
+/**
+ * Node's decoder skips an invalid character and an incomplete byte, so a damaged blob would be
+ * stored. It also accepts base64url, and ignores the high byte of a character. A regular expression
+ * would take ten times as long as decoding.
+ */
+const isWholeOf = (blob: Buffer, base64: string): boolean => {
+  const { length } = base64;
+  const isComplete = length % 4 !== 1 && blob.length === Math.floor((3 * length) / 4);
+  const isAscii = Buffer.byteLength(base64) === length;
+  return isComplete && isAscii && !base64.includes('-') && !base64.includes('_');
 };

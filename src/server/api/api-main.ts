@@ -8,7 +8,7 @@ import { inspect } from 'node:util';
 import { openAuth } from '#auth/auth.ts';
 import { authFileRulesOf } from '#auth/auth-file.ts';
 import { failedReload } from '#auth/auth-file-watcher.ts';
-import { accountBytesOf, readerProcessCount } from '#config/node-memory.ts';
+import { accountBytesOf, apiServerCount, readerProcessCount } from '#config/node-memory.ts';
 import { CodedError } from '#errors.ts';
 import { createApiServer } from '#http/api-server.ts';
 import { clusterIdFrom } from '#identity/names.ts';
@@ -18,6 +18,7 @@ import { readTextFile } from '#io/file-streams.ts';
 import {
   collectRegularly,
   disablePretenuring,
+  fitCollectionsToBudget,
   Leftovers,
   limitHeapGrowth,
   resetHeapGrowth,
@@ -83,6 +84,7 @@ const openApiServer = async (
   const nowMs = (): number => systemClock.monotonicMs();
   const { config } = start;
   const { http, db, compat } = config;
+  fitCollectionsToBudget(config.node.memoryBytes / apiServerCount(config, availableParallelism()));
   limitChains(config.tls.chainBytes);
   const httpsFiles = await openHttpsFiles(http, host, systemClock);
   const { material } = httpsFiles;

@@ -680,7 +680,18 @@ test('nothing of a malformed pipeline runs', async (context) => {
     { type: 'integer', value: 1 },
     { type: 'float', value: null },
     { type: 'text', value: '\ud800' },
-    { type: 'blob', base64: '!!' },
+    ...[
+      '!!',
+      'AAA!',
+      'AA AA',
+      'AA=A',
+      'AAAAA',
+      'AA-A',
+      'AA_A',
+      'AAA\u0141',
+      'AA\xe9A',
+      'AA===',
+    ].map((base64) => ({ type: 'blob', base64 })),
   ];
   const requests = [
     null,

@@ -63,7 +63,13 @@ export const openBackups = ({
   // An invalid store file stops the start.
   store();
   const context = { ...node, ...effects, identity: archiveIdentity, store };
-  const archiver = new Archiver({ ...context, startJob: startArchiveJob });
+  const startJob = () => {
+    const job = startArchiveJob();
+    // If the process has exited, the archiver's first call reports that.
+    job.calls.fitCollectionsToBudget(config.node.memoryBytes / 2).catch(() => undefined);
+    return job;
+  };
+  const archiver = new Archiver({ ...context, startJob });
   const task = {
     directory: config.node.data,
     node: identity.name,

@@ -33,8 +33,12 @@ const appendBytesMax = 1024 * 1024;
 /** Limits on the appends that one follower has not acknowledged yet. */
 const inFlightMessagesMax = 256;
 const inFlightBytesMax = 8 * 1024 * 1024;
-/** Recent entries kept in memory for followers and for apply. Older ones are read from disk. */
-const cachedBytesMax = 4 * 1024 * 1024;
+/**
+ * Recent entries are kept in memory for followers, for apply and for the archive, which is a second
+ * behind. Older ones are read from disk.
+ */
+const cachedBytesWithin = (budgetBytes: number): number =>
+  (budgetBytes < 2 ** 31 ? 4 : 16) * 1024 * 1024;
 /**
  * How much of the cache is filled at startup, at about 1 µs per small entry. Older entries are read
  * on demand.
@@ -138,7 +142,7 @@ const openCore = async (options: ConsensusOptions, log: DurableLog): Promise<Con
       inFlightMessagesMax,
       inFlightBytesMax,
       uncommittedBytesMax,
-      cachedBytesMax,
+      cachedBytesMax: cachedBytesWithin(config.node.memoryBytes),
       configurationCodec,
       random: (below) => effects.random.below(below),
       ...(mayBeBehind(plan.start) && {

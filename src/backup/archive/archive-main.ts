@@ -2,14 +2,20 @@
 // channel closes.
 import { openStore } from '#backup/store/open-store.ts';
 import { systemEffects } from '#io/effects.ts';
+import { fitCollectionsToBudget } from '#io/garbage-collector.ts';
 import { serveJob } from '#ipc/job.ts';
 import { createArchiveService } from './archive-service.ts';
 
 const { signal } = new AbortController();
 
-serveJob(
-  createArchiveService(
+const service = {
+  ...createArchiveService(
     (settings) => openStore(settings, systemEffects.files, signal),
     systemEffects,
   ),
-);
+  fitCollectionsToBudget,
+};
+
+export type ArchiveProcessService = typeof service;
+
+serveJob(service);

@@ -2,11 +2,15 @@
 import { credentialEnvironment } from '#backup/store/open-store.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import { type Job, startJob } from '#ipc/job.ts';
-import type { ArchiveService } from './archive-service.ts';
+import type { ArchiveProcessService } from './archive-main.ts';
 
 /** The caller must release the job. */
-export const startArchiveJob = (signal?: AbortSignal): Job<ArchiveService> =>
-  startJob<ArchiveService>(new URL('./archive-main.ts', import.meta.url), 'stockade-archive', {
-    environment: credentialEnvironment(processEnvironment()),
-    ...(signal && { signal }),
-  });
+export const startArchiveJob = (signal?: AbortSignal): Job<ArchiveProcessService> =>
+  startJob<ArchiveProcessService>(
+    new URL('./archive-main.ts', import.meta.url),
+    'stockade-archive',
+    {
+      environment: credentialEnvironment(processEnvironment()),
+      ...(signal && { signal }),
+    },
+  );

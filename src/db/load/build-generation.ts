@@ -28,7 +28,7 @@ export interface BuildOptions {
 /**
  * Builds the generation without making it current. Returns the reason if the file is refused.
  *
- * @throws MachineError and file system errors
+ * @throws MachineError, file system errors, and what `chunks` throws
  */
 export const buildLoadedGeneration = (options: BuildOptions): string | undefined => {
   const { dataDirectory, files, position, chunks } = options;

@@ -20,6 +20,9 @@ interface ActiveLoad {
 
 export type LoadEnd = Extract<LoadStep, { readonly kind: 'database' }>;
 
+/** The stored chunks are not the file that the last step of their load describes. */
+export class DigestMismatch extends Error {}
+
 /** Creates the table of chunks; within a transaction. */
 export const createLoadTable = (engine: Engine): void => {
   engine.execute(`CREATE TABLE IF NOT EXISTS _stockade_load (
@@ -95,7 +98,7 @@ export class LoadStore {
     return lastLoadId(this.#store) === idOf(step);
   }
 
-  /** Why the chunks must not replace the database, or undefined. */
+  /** Why the chunks must not replace the database, or undefined. `chunks` checks their digest. */
   validate(step: LoadEnd, clusterTimeMs: number): string | undefined {
     const active = this.#active();
     if (active?.id !== idOf(step)) return 'another load replaced it; load it again';
@@ -105,9 +108,7 @@ export class LoadStore {
     if (step.baseIndex > 0 && (lockIndex === 0 || lockIndex > step.baseIndex)) {
       return 'the load stalled and lost its write lock; load it again';
     }
-    const hash = createHash('sha256');
-    for (const chunk of this.chunks()) hash.update(chunk);
-    return hash.digest().equals(step.digest) ? undefined : 'the chunks do not match the upload';
+    return undefined;
   }
 
   /** The load whose chunks are stored, if any. Its ID is hexadecimal. */
@@ -121,14 +122,18 @@ export class LoadStore {
     return this.#active()?.bytes ?? 0;
   }
 
-  /** All chunks in order. */
-  *chunks(): Generator<Uint8Array> {
+  /** All chunks in order. @throws DigestMismatch after the last one */
+  *chunks({ digest }: LoadEnd): Generator<Uint8Array> {
+    const hash = createHash('sha256');
     const select = this.#engine.prepare('SELECT data FROM _stockade_load ORDER BY at');
     for (const [data] of select.iterate(noBindings, false)) {
       if (!(data instanceof Uint8Array)) continue;
       countBulk(data.length);
+      hash.update(data);
       yield data;
     }
+    if (!hash.digest().equals(digest))
+      throw new DigestMismatch('the chunks do not match the upload');
   }
 
   /** Drops the chunks and the lock. Pass `finished` if the load has taken effect. */

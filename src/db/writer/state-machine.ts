@@ -10,7 +10,7 @@
 import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { haveSameArithmetic, haveSameBuild } from '#db/determinism/engine-fingerprint.ts';
 import { buildLoadedGeneration, loadGenerationName } from '#db/load/build-generation.ts';
-import { type LoadEnd, LoadStore } from '#db/load/load-store.ts';
+import { DigestMismatch, type LoadEnd, LoadStore } from '#db/load/load-store.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
 import { MachineError, machineFault, withMachineErrors } from '#db/sqlite/machine-errors.ts';
 import type { ResultLimits } from '#db/sqlite/results.ts';
@@ -512,8 +512,14 @@ export class StateMachine {
   #finishLoad(entry: EntryId, proposal: Proposal, step: LoadEnd): string | undefined {
     const { engine, effects } = this.options;
     const position = this.#positionAfter(entry, proposal, chainOf(''), true);
-    const chunks = this.loads.chunks();
-    const problem = buildLoadedGeneration({ ...effects, engine, chunks, position, step });
+    const chunks = this.loads.chunks(step);
+    let problem: string | undefined;
+    try {
+      problem = buildLoadedGeneration({ ...effects, engine, chunks, position, step });
+    } catch (thrown) {
+      if (thrown instanceof DigestMismatch) return thrown.message;
+      throw thrown;
+    }
     if (problem === undefined) this.#switchTo(loadGenerationName(position), position);
     // The file has passed the checks of its leader.
     else if (this.#isFromOtherEngine(proposal))

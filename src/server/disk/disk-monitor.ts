@@ -5,6 +5,7 @@
 import type { EventEmitter } from 'node:events';
 import { join } from 'node:path';
 import type { Leadership } from '#cluster/leadership/leadership.ts';
+import { confirmTicks, stallTicks } from '#cluster/leadership/limits.ts';
 import { databaseSizes, fileBytes } from '#db/storage/database-files.ts';
 import type { FileSystem, FileSystemSpace } from '#io/file-system.ts';
 import { StallCounter } from '#io/stall-counter.ts';
@@ -27,7 +28,6 @@ import {
   ReserveFile,
   reserveBytesOf,
   segmentsAhead,
-  stallPolls,
 } from './disk-space.ts';
 
 export interface DiskMonitorOptions {
@@ -78,7 +78,6 @@ export class DiskMonitor {
   readonly #appendStall = new StallCounter();
   /** Probed separately: on a frozen file system readers hang, so no write reaches the log. */
   readonly #probeStall = new StallCounter();
-  #probes = 0;
   /** Measured only while space is low. */
   #reusableBytes = 0;
   #isCounting = false;
@@ -121,7 +120,7 @@ export class DiskMonitor {
 
   /** Whether disk writes have stopped completing. */
   get isStalled(): boolean {
-    return this.stalledTicks >= stallPolls;
+    return this.stalledTicks >= stallTicks + confirmTicks;
   }
 
   /** Whether the log lacks space. */
@@ -218,7 +217,7 @@ export class DiskMonitor {
     const { alarms, driver } = this.#options;
     // A log that is suspended on purpose has not stalled.
     this.#appendStall.tick(isSuspended ? undefined : driver.pendingAppend);
-    this.#probeStall.tick(this.#isProbing ? this.#probes : undefined);
+    this.#probeStall.tick(this.#isProbing ? 'pending' : undefined);
     this.#probe();
     if (!this.isStalled) {
       alarms.clear('log_stalled');
@@ -232,7 +231,7 @@ export class DiskMonitor {
 
   #probe(): void {
     if (this.#isProbing) return;
-    [this.#isProbing, this.#probes] = [true, this.#probes + 1];
+    this.#isProbing = true;
     this.#options.whenWritable(() => {
       this.#isProbing = false;
     });

@@ -31,9 +31,6 @@ const hysteresisShare = 0.05;
 /** A node writes far less in this interval than the distance between two levels. */
 export const pollIntervalMs = 1000;
 
-/** An append that is still pending after this many further polls raises an alarm. */
-export const stallPolls = 5;
-
 /** The reserve is enough for a start and a checkpoint on an otherwise full disk. */
 const reserveBytesMax = 64 * mib;
 const reserveShare = 0.01;

@@ -4,7 +4,6 @@
 //
 // This module has no I/O and no clock of its own, so the simulator runs it.
 import type { ProcessActivity } from '#io/proc.ts';
-import { StallCounter } from '#io/stall-counter.ts';
 
 /** The state of a writer that has work to do. */
 export interface WriterSample {
@@ -17,15 +16,9 @@ export interface WriterSample {
 export class WriterActivity {
   /** The CPU time of the current task, since the first tick that saw it. */
   cpuMs = 0;
-  readonly #stall = new StallCounter();
-  #last: WriterSample | undefined;
-  /** The ticks in which the writer has worked. */
-  #workCount = 0;
-
   /** Consecutive ticks in which the writer had work, and did none of it. */
-  get stalledTicks(): number {
-    return this.#stall.ticks;
-  }
+  stalledTicks = 0;
+  #last: WriterSample | undefined;
 
   /** Call it once a second, without a sample if the writer has nothing to do. */
   tick(sample: WriterSample | undefined): void {
@@ -33,8 +26,7 @@ export class WriterActivity {
     const isSameTask = sample !== undefined && sample.task === this.#last?.task;
     this.#last = sample;
     this.cpuMs = isSameTask ? this.cpuMs + cpuMs : 0;
-    if (hasWorked || !isSameTask) this.#workCount += 1;
-    this.#stall.tick(this.#workCount);
+    this.stalledTicks = isSameTask && !hasWorked ? this.stalledTicks + 1 : 0;
   }
 }
 

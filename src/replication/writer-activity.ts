@@ -1,6 +1,7 @@
 // Tells a writer that is slow from one that hangs. Elapsed time cannot: an index may take an hour,
 // and longer on a busy machine. But a writer that works uses CPU time, waits for a core, or begins
-// one wait for the disk after another. One that hangs stays in the same wait.
+// one wait for the disk after another. One that hangs stays in the same wait. One that does nothing
+// but a few long waits has a slow disk. It cannot report that itself before its write has ended.
 //
 // This module has no I/O and no clock of its own, so the simulator runs it.
 import type { ProcessActivity } from '#io/proc.ts';
@@ -13,26 +14,44 @@ export interface WriterSample {
   readonly activity: ProcessActivity | undefined;
 }
 
+/** In a tick of long waits, the writer begins at most this many, and uses this little CPU time. */
+const slowTick = { waitsMax: 4, cpuMsMax: 50 };
+/** The disk is slow after this many such ticks. A hang, or one long sync, advances in fewer. */
+const slowDisk = { ticksMin: 6, advancesMin: 3 };
+
 export class WriterActivity {
   /** The CPU time of the current task, since the first tick that saw it. */
   cpuMs = 0;
   /** Consecutive ticks in which the writer had work, and did none of it. */
   stalledTicks = 0;
   #last: WriterSample | undefined;
+  /** The consecutive ticks of long waits, and in how many of them a wait began. */
+  #waiting = { ticks: 0, advances: 0 };
+
+  get hasSlowDisk(): boolean {
+    const { ticks, advances } = this.#waiting;
+    return ticks >= slowDisk.ticksMin && advances >= slowDisk.advancesMin;
+  }
 
   /** Call it once a second, without a sample if the writer has nothing to do. */
   tick(sample: WriterSample | undefined): void {
-    const { cpuMs, hasWorked } = workBetween(this.#last?.activity, sample?.activity);
+    const work = workBetween(this.#last?.activity, sample?.activity);
+    const { cpuMs = 0, waits = 0, isRunnable = false } = work ?? {};
     const isSameTask = sample !== undefined && sample.task === this.#last?.task;
+    const hasWorked = isRunnable || cpuMs > 0 || waits > 0;
+    const isWaiting = !isRunnable && cpuMs <= slowTick.cpuMsMax && waits <= slowTick.waitsMax;
     this.#last = sample;
     this.cpuMs = isSameTask ? this.cpuMs + cpuMs : 0;
     this.stalledTicks = isSameTask && !hasWorked ? this.stalledTicks + 1 : 0;
+    this.#waiting =
+      work !== undefined && isWaiting
+        ? { ticks: this.#waiting.ticks + 1, advances: this.#waiting.advances + Math.sign(waits) }
+        : { ticks: 0, advances: 0 };
   }
 }
 
 /** A process that was replaced has done no work: a writer that keeps exiting has stalled too. */
-const workBetween = (before: ProcessActivity | undefined, now: ProcessActivity | undefined) => {
-  if (now === undefined || now.pid !== before?.pid) return { cpuMs: 0, hasWorked: false };
-  const cpuMs = now.cpuMs - before.cpuMs;
-  return { cpuMs, hasWorked: now.isRunnable || cpuMs > 0 || now.waits > before.waits };
-};
+const workBetween = (before: ProcessActivity | undefined, now: ProcessActivity | undefined) =>
+  now === undefined || now.pid !== before?.pid
+    ? undefined
+    : { ...now, cpuMs: now.cpuMs - before.cpuMs, waits: now.waits - before.waits };

@@ -476,7 +476,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   every(rankingTickMs, () => {
     apiHealth.tick();
     writer.tick(writes.sampleWriter());
-    rankWatch.tick();
+    rankWatch.tick(writer.hasSlowDisk);
     for (const name of raft.membership.voters) void pollIfOlder(name, calls, rankWatch, electionMs);
     driver.drain();
   });

@@ -45,3 +45,19 @@ test('CPU time is counted for the current task', () => {
   });
   assert.equal(after10Ticks(sampleAt).cpuMs, 300);
 });
+
+test('a writer that does nothing but a few long waits has a slow disk', () => {
+  const hasSlowDisk = (activityAt: (tick: number) => Partial<ProcessActivity>): boolean =>
+    after10Ticks((task) => ({ task, activity: { ...asleep, ...activityAt(task) } })).hasSlowDisk;
+  assert.ok(hasSlowDisk((tick) => ({ waits: 4 * tick, cpuMs: 10 * tick })));
+  assert.ok(hasSlowDisk((tick) => ({ waits: Math.floor(tick / 3) })));
+  const others = {
+    'one long wait': (tick: number) => ({ waits: tick === 0 ? 0 : 4 }),
+    'short waits': (tick: number) => ({ waits: 50 * tick }),
+    computing: (tick: number) => ({ waits: tick, cpuMs: 500 * tick }),
+    'no free core': (tick: number) => ({ waits: tick, isRunnable: tick % 5 === 0 }),
+    restarts: (tick: number) => ({ waits: tick, pid: tick }),
+  };
+  for (const [name, activityAt] of Object.entries(others))
+    assert.equal(hasSlowDisk(activityAt), false, name);
+});

@@ -14,7 +14,7 @@ const syncMsMax = slowSumMs / 2;
 /** What a tick with a fast sync takes from the sum, and what one without any takes. */
 const [fastCreditMs, idleCreditMs] = [2000, 100];
 
-const alarmMessage = `the disk of this node keeps taking more than ${slowMsMin} ms for one sync, so it leaves the leadership to a faster voter; check the health, the load and the I/O limits of the disk`;
+const alarmMessage = `the disk of this node keeps taking more than ${slowMsMin} ms for one sync, read or write, so it leaves the leadership to a faster voter; check the health, the load and the I/O limits of the disk`;
 
 /** Maintains the alarm `disk_slow`. */
 export class DiskLatency {
@@ -47,9 +47,14 @@ export class DiskLatency {
     this.#lastMs = ms;
   }
 
-  /** Call it every `rankingTickMs`. */
-  tick(): void {
-    this.#sumMs = Math.min(Math.max(this.#sumMs + changeOfSum(this.#fastestMs), 0), slowSumMs);
+  /**
+   * Call it every `rankingTickMs`.
+   *
+   * @param isDatabaseSlow the writer finds its files slow, which may be on another disk than the log
+   */
+  tick(isDatabaseSlow = false): void {
+    const changeMs = isDatabaseSlow ? slowSumMs : changeOfSum(this.#fastestMs);
+    this.#sumMs = Math.min(Math.max(this.#sumMs + changeMs, 0), slowSumMs);
     this.#fastestMs = undefined;
     if (this.#sumMs === slowSumMs) {
       this.isSlow = true;

@@ -80,9 +80,9 @@ export class RankWatch {
     }
   }
 
-  /** Call it every `rankingTickMs`. Then process Raft's output. */
-  tick(): void {
-    this.disk.tick();
+  /** Call it every `rankingTickMs`. Then process Raft's output. See `DiskLatency.tick`. */
+  tick(isDatabaseSlow = false): void {
+    this.disk.tick(isDatabaseSlow);
     this.followers.tick();
     this.#clocks.tick();
     this.stalls.tick();

@@ -5,9 +5,10 @@ import { pollIfOlder, serveHealth } from '#cluster/leadership/health-poll.ts';
 import { RankWatch, type ReportedFaults } from '#cluster/leadership/rank-watch.ts';
 import { ranks } from '#cluster/leadership/ranks.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
+import { noBytes } from '#protocol/protobuf.ts';
 import type { Heartbeat, NodeReport } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
-import { type NodeId, nodeId } from '#raft/types.ts';
+import { indexAfter, type NodeId, nodeId } from '#raft/types.ts';
 import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
 import {
   a,
@@ -59,6 +60,7 @@ const createLeader = (voters = ['a', 'b', 'c'], learners: readonly string[] = []
   const connected = new Set<string>(others);
   const forbidden = new Set<NodeId>();
   const partial = { sent: 0, arriving: 0 };
+  const writer = { hasSlowDisk: false };
   const isUp = (name: string): boolean => connected.has(name);
   const watch = new RankWatch({
     self: a,
@@ -81,7 +83,7 @@ const createLeader = (voters = ['a', 'b', 'c'], learners: readonly string[] = []
       const reply = { kind: 'heartbeat-reply', from, to: a, term, readContext: 0 } as const;
       watch.receive([{ ...reply, partialBytes: partial.sent, ...(report && { report }) }]);
     }
-    watch.tick();
+    watch.tick(writer.hasSlowDisk);
   };
   /** Calls `event` before each tick. Says how the leader first gave way. */
   const run = (event: (tick: number) => void = () => undefined, ticks = 100): string => {
@@ -95,7 +97,7 @@ const createLeader = (voters = ['a', 'b', 'c'], learners: readonly string[] = []
   };
   const follow = (leader = b): void =>
     void node.receive(heartbeatMessage(raft.softState.term + 1, 0, leader));
-  const state = { faults, reports, connected, forbidden, partial, alarms };
+  const state = { faults, reports, connected, forbidden, partial, writer, alarms };
   return { ...state, node, watch, tick, run, acknowledge, follow };
 };
 
@@ -212,6 +214,28 @@ test('a leader whose log reaches no follower steps down', () => {
   propose(node, 'x');
   assert.equal(run(), 'steps down at 5');
   assert.match(alarms.get('writes_stalled') ?? '', /no quorum took its log/);
+});
+
+test('a leader that stepped down can vote again once it has an entry of its successor', () => {
+  const { node, watch, run, follow, tick } = createLeader();
+  propose(node, 'x');
+  run();
+  follow();
+  tick();
+  assert.equal(watch.report.rank, ranks.cannotVote);
+  const { lastIndex: prevIndex, lastTerm: prevTerm, softState, commitIndex } = node.raft;
+  const { term } = softState;
+  const entries = [{ index: indexAfter(prevIndex), term, kind: 'barrier', data: noBytes }] as const;
+  node.receive({ kind: 'append', from: b, to: a, term, prevIndex, prevTerm, entries, commitIndex });
+  tick();
+  assert.equal(watch.report.rank, ranks.cannotWrite);
+});
+
+test('a leader whose writer finds its disk slow gives way, although its log syncs quickly', () => {
+  const { watch, writer, alarms, run } = createLeader();
+  writer.hasSlowDisk = true;
+  const outcome = run(() => watch.disk.recordSync(1));
+  assert.deepEqual([outcome, ...alarms.keys()], ['transfers to b at 2', 'disk_slow']);
 });
 
 test('one whose log reaches too few transfers to a voter that has it, with its own vote', () => {

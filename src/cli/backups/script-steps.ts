@@ -37,6 +37,8 @@ interface Item {
   readonly isBoundary: boolean;
   /** It calls `last_insert_rowid()` or `changes()`. */
   readonly readsCounters: boolean;
+  /** It turns foreign keys on or off. One write cannot cascade if it also writes without them. */
+  readonly switchesKeys: boolean;
 }
 
 /**
@@ -65,6 +67,7 @@ export function* stepsOf(
   for (const statement of script) {
     const item = state.read(statement);
     if (count++ < start) continue;
+    if (item.switchesKeys && items.length > 0) yield take(items.length);
     items.push(item);
     cost += item.cost;
     while (cost > stepCostMax && !item.readsCounters && items.length > 1) {
@@ -106,11 +109,15 @@ class ScriptState {
     const { text, line } = statement;
     const before = { line, pragmas: this.#pragmas, isBoundary: !this.#isInTransaction };
     const action = classifyStatement(text);
-    if (!this.#follow(statement, action))
-      return { ...before, statement: undefined, cost: statementCostMin, readsCounters: false };
+    const isSent = this.#follow(statement, action);
+    const switchesKeys =
+      before.pragmas.get('foreign_keys')?.text !== this.#pragmas.get('foreign_keys')?.text;
+    const place = { ...before, switchesKeys };
+    if (!isSent)
+      return { ...place, statement: undefined, cost: statementCostMin, readsCounters: false };
     const readsCounters =
       /changes|last_insert_rowid/i.test(text) && !/^CREATE/i.test(text) && callsCounters(text);
-    return { ...before, statement, cost: this.#costOf(text, action), readsCounters };
+    return { ...place, statement, cost: this.#costOf(text, action), readsCounters };
   }
 
   /** Returns whether the statement is sent. */

@@ -19,12 +19,23 @@ const row = (table: string): string => `INSERT INTO ${table} VALUES('${'x'.repea
 
 test('each step repeats the pragmas in effect, and has no transaction control', () => {
   const script = `BEGIN; PRAGMA foreign_keys=ON; PRAGMA defer_foreign_keys=ON; DELETE FROM sqlite_sequence;
-    ${row('a')}${row('b')}${row('c')} COMMIT; PRAGMA foreign_keys=OFF; ${row('d')}${row('e')}`;
+    ${row('a')}${row('b')}${row('c')} COMMIT; PRAGMA foreign_keys=OFF; ${row('d')}${row('e')}${row('f')}`;
   assert.deepEqual(outlineOf(script), [
     'PRAGMA defer_foreign_keys=ON; INSERT INTO a; INSERT INTO b',
-    'PRAGMA defer_foreign_keys=ON; INSERT INTO c; PRAGMA foreign_keys=OFF; INSERT INTO d',
-    'PRAGMA foreign_keys=OFF; INSERT INTO e',
+    'PRAGMA defer_foreign_keys=ON; INSERT INTO c',
+    'PRAGMA foreign_keys=OFF; INSERT INTO d; INSERT INTO e',
+    'PRAGMA foreign_keys=OFF; INSERT INTO f',
   ]);
+});
+
+test('no step writes both with and without foreign keys', () => {
+  const [off, on] = ['PRAGMA foreign_keys=OFF', 'PRAGMA foreign_keys=ON'];
+  const script = `${off}; DROP TABLE a; ${off}; DROP TABLE b; ${on}; DELETE FROM parent`;
+  assert.deepEqual(outlineOf(script), [
+    `${off}; DROP TABLE a; ${off}; DROP TABLE b`,
+    `${off}; ${on}; DELETE FROM parent`,
+  ]);
+  assert.deepEqual(cut(script, 4), cut(script).slice(1));
 });
 
 test('a transaction that fits a step is not cut, and any start gives the same later steps', () => {

@@ -41,6 +41,11 @@ export const accountBytesMax = 128 * mib;
 /** Loaded SQL text within both limits is sent as it is. They also bound a longer one's texts. */
 export const loadRequestBytesMax = 4 * mib;
 export const loadRequestStatementsMax = 20_000;
+/**
+ * Text with more changes of the schema runs on a copy. In the writer, their time grows with the
+ * square of their number, and twice as many would exceed `db.schemaTimeoutMs`.
+ */
+export const loadSchemaChangesMax = 4000;
 /** One statement of loaded SQL text: just below the longest string that V8 can hold. */
 export const dumpStatementBytesMax = 500 * mib;
 /** Deadlines of a load grow with its size, at this rate: 4 s per MiB. */

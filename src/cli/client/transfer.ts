@@ -100,7 +100,9 @@ const kindOfHead = async (head: readonly Buffer[]) => {
 const headBytesMax = payloadBytesMax + mib;
 
 /** For each byte of the database and the text, on three nodes that share two cores. */
-const lockSecondsPerGb = 300;
+const lockSecondsPerGb = 200;
+/** A table or an index takes about as long as this much data. */
+const bytesPerObject = 40_000;
 
 /** Usual for a dump. */
 const gzipExpansion = 5;
@@ -162,7 +164,12 @@ export const loadFile = async (client: ApiClient, file: string, replace = false)
       inform(error.message);
     }
     const expansion = isGzip(head[0] ?? Buffer.of()) ? gzipExpansion : 1;
-    await warnOfLock(client, expansion * Math.max(bytes, headBytes), kind === 'undo');
+    const objects =
+      Buffer.concat(head)
+        .toString('latin1')
+        .match(/^CREATE /gim)?.length ?? 0;
+    const workBytes = expansion * Math.max(bytes, headBytes) + objects * bytesPerObject;
+    await warnOfLock(client, workBytes, kind === 'undo');
     await send('?plan=copy');
   } catch (error) {
     const { syscall, path } = (stream.errored ?? {}) as NodeJS.ErrnoException;

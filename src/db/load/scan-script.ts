@@ -4,6 +4,7 @@ import {
   commandStatementsMax,
   loadRequestBytesMax,
   loadRequestStatementsMax,
+  loadSchemaChangesMax,
   payloadBytesMax,
 } from '#limits.ts';
 import { scriptError } from '#protocol/load-errors.ts';
@@ -32,9 +33,9 @@ export type ScriptAction =
   | { readonly kind: 'other'; readonly verb: string };
 
 export interface ScriptPlan {
-  /** Short text as one statement of a request. Undefined if it is long or has shadow tables. */
+  /** Short text as one statement of a request. Undefined if it is long or needs a copy. */
   readonly request: string | undefined;
-  /** It is not too long for one log entry, and has no shadow tables; see `planWrite`. */
+  /** It is not too long for one log entry, and needs no copy for other reasons; see `planWrite`. */
   readonly fitsEntry: boolean;
   /** The first line that declares a virtual table's storage, which no request may write. */
   readonly shadowLine: number | undefined;
@@ -136,6 +137,7 @@ class RequestBuilder {
   /** Of all statements that are not skipped. */
   bytes = 0;
   count = 0;
+  schemaChanges = 0;
   shadowLine: number | undefined;
   #parts: { readonly text: string; readonly action: ScriptAction }[] | undefined = [];
   #hasCounters = false;
@@ -146,6 +148,7 @@ class RequestBuilder {
     this.#parts?.push({ text, action });
     this.bytes += Buffer.byteLength(text);
     this.count += 1;
+    if (/^(?:CREATE|ALTER|DROP)\b/i.test(text)) this.schemaChanges += 1;
     if (action.kind === 'create-virtual') {
       this.#shadowPrefixes.push(`${action.row.name.toLowerCase()}_`);
     }
@@ -154,7 +157,12 @@ class RequestBuilder {
     const isLong = this.bytes > loadRequestBytesMax || this.count > loadRequestStatementsMax;
     // rqlite dumps tables by name, so sqlite_sequence may not exist yet.
     const lacksCounters = action.kind === 'set-counter' && !this.#hasCounters;
-    if (isLong || lacksCounters || this.shadowLine !== undefined) this.#parts = undefined;
+    if (isLong || lacksCounters || this.needsCopy) this.#parts = undefined;
+  }
+
+  /** Whether no write can do the work, whatever its length. */
+  get needsCopy(): boolean {
+    return this.shadowLine !== undefined || this.schemaChanges > loadSchemaChangesMax;
   }
 
   #isShadow(action: ScriptAction): boolean {
@@ -198,10 +206,10 @@ export const scanScript = (
   }
   const isDump =
     !seenKinds.has('change') && (seenKinds.has('create-table') || seenKinds.has('set-counter'));
-  const { bytes, count, shadowLine } = request;
+  const { bytes, count, shadowLine, needsCopy } = request;
   return {
     request: request.finish(isDump),
-    fitsEntry: bytes <= payloadBytesMax && count < commandStatementsMax && shadowLine === undefined,
+    fitsEntry: bytes <= payloadBytesMax && count < commandStatementsMax && !needsCopy,
     shadowLine,
     isDump,
     commits: seenKinds.has('commit'),

@@ -22,7 +22,7 @@ import {
   TextTable,
 } from './data-request.ts';
 import type { DataService } from './data-service.ts';
-import { vacuumFailure } from './writes.ts';
+import { resultsNotKept, vacuumFailure } from './writes.ts';
 
 interface WriteServices {
   readonly data: Pick<DataService, 'run'>;
@@ -102,7 +102,6 @@ const runUntilKnown = async (
   request: SqlRequest,
 ): Promise<DataResult> => {
   let untilMs: number | undefined;
-  let previous: ErrorCode | undefined;
   let mayBeApplied = false;
   for (; ; await sleep(loadRetryMs)) {
     try {
@@ -110,9 +109,8 @@ const runUntilKnown = async (
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       const { code, message, details } = error;
-      // For a repeated request, this means that it has succeeded.
-      if (code === 'result_lost' && previous === code) return resultOf(Buffer.from('{}'));
-      previous = code;
+      if (code === 'result_lost' && message.endsWith(resultsNotKept))
+        return resultOf(Buffer.from('{}'));
       mayBeApplied ||= (details.applied ?? 'no') !== 'no';
       if (!mayBeApplied && limitErrors.has(code))
         throw new WriteRefused(code, message, { applied: 'no' });

@@ -77,7 +77,9 @@ export const load = async (
       }
     }
     if (plan.kind === 'extend' && !mayCopy)
-      throw needsCopy('it is too long, or holds the storage of a virtual table');
+      throw needsCopy(
+        'it is too long, has thousands of schema changes, or holds the storage of a virtual table',
+      );
     if (plan.kind === 'replace' && options.plan === 'step') {
       const message = 'A step cannot replace the database; send SQL text, without replace';
       throw new CodedError('bad_request', message, { applied: 'no' });

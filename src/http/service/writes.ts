@@ -173,6 +173,9 @@ export const timeoutsOf = (
   dbTimeoutMs: options.dbTimeoutMs ?? 0,
 });
 
+/** Ends the only `result_lost` which shows that no statement has failed. */
+export const resultsNotKept = 'its results were not kept';
+
 /** @throws CodedError, SchemaChanged */
 const resultOfProposal = (reply: WriteReply): DataResult => {
   const { index, outcome } = accepted(reply);
@@ -182,7 +185,7 @@ const resultOfProposal = (reply: WriteReply): DataResult => {
     case 'repeated':
       if (!outcome.lost) return resultOf(outcome.json, outcome.index, outcome.error);
       throw resultLost(
-        `The write was already applied as entry ${outcome.index}; its results were not kept`,
+        `The write was already applied as entry ${outcome.index}; ${resultsNotKept}`,
       );
     case 'key-reused':
       throw new CodedError(

@@ -5,7 +5,7 @@ import { dumpSql } from '#db/backup/dump-sql.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { systemFiles } from '#io/file-system.ts';
-import { loadRequestBytesMax, loadRequestStatementsMax } from '#limits.ts';
+import { loadRequestBytesMax, loadRequestStatementsMax, loadSchemaChangesMax } from '#limits.ts';
 import { refused } from '#protocol/write-request.ts';
 import { jsonOf, openTestApiServer, type TestApiServer } from '#test/http/test-api-server.ts';
 
@@ -156,6 +156,27 @@ test('text that cannot be one write runs on a copy, unless the plan forbids that
     assert.doesNotMatch(await load(server, padding + statements), /error|applied/, statements);
     assert.notDeepEqual(contentOf(server), before);
   }
+});
+
+test('short text with thousands of schema changes needs a copy', async (t) => {
+  const server = await openTestApiServer(t);
+  const text = 'CREATE TABLE IF NOT EXISTS t(a);'.repeat(loadSchemaChangesMax + 1);
+  assert.match(await load(server, text, '?plan=write'), /^statement_too_expensive.*schema changes/);
+  assert.doesNotMatch(await load(server, text), /error|applied/);
+  assert.ok(contentOf(server).some((line) => line.startsWith('CREATE TABLE')));
+});
+
+test('a write that has failed is no success, however often its result is lost', async (t) => {
+  const server = await openTestApiServer(t);
+  const propose = server.backend.propose.bind(server.backend);
+  let losses = 2;
+  server.backend.propose = async (write) => {
+    const reply = await propose(write);
+    if (losses-- <= 0) return reply;
+    return { ...refused('result_lost', 'its result was lost with the writer'), applied: 'yes' };
+  };
+  const text = 'CREATE TABLE t(a UNIQUE); INSERT INTO t VALUES(1), (1)';
+  assert.match(await load(server, text, '?plan=step', 'key'), /UNIQUE constraint failed/);
 });
 
 test('a write whose response is lost is applied once, and so is a repeated step', async (t) => {

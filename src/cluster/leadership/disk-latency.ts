@@ -50,7 +50,7 @@ export class DiskLatency {
   /**
    * Call it every `rankingTickMs`.
    *
-   * @param isDatabaseSlow the writer finds its files slow, which may be on another disk than the log
+   * @param isDatabaseSlow the writer finds its files slow, which may be on another disk
    */
   tick(isDatabaseSlow = false): void {
     const changeMs = isDatabaseSlow ? slowSumMs : changeOfSum(this.#fastestMs);

@@ -40,8 +40,8 @@ export const transportMutations: readonly Mutation[] = [
   {
     name: 'transport: the frames of one turn are sent in reverse order',
     file: 'protocol/frames.ts',
-    find: 'of this.#frames) {',
-    replace: 'of this.#frames.reverse()) {',
+    find: 'of frames) {',
+    replace: 'of frames.toReversed()) {',
   },
   {
     name: 'transport: a reply completes the oldest call',

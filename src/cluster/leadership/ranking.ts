@@ -42,13 +42,7 @@ export interface RankingOptions {
   readonly self: NodeId;
   readonly raft: Pick<
     Raft,
-    | 'softState'
-    | 'membership'
-    | 'followers'
-    | 'lastIndex'
-    | 'lastTerm'
-    | 'transferLeadership'
-    | 'stepDown'
+    'softState' | 'membership' | 'followers' | 'lastIndex' | 'transferLeadership' | 'stepDown'
   >;
   readonly followers: Pick<Followers, 'rankOf' | 'isQuorumStalled'>;
   readonly clocks: Pick<Clocks, 'isWrong' | 'isFarOff'>;
@@ -184,10 +178,7 @@ export class Ranking {
   /** Each change of leader starts this time again, or all who gave up would return at once. */
   get #rememberedRank(): Rank {
     const { rank = ranks.fit, count = 0 } = this.#resignation ?? {};
-    if (this.#termMs >= backoffMs(memory, count)) return ranks.fit;
-    // With an entry of its successor, a node that stepped down no longer has the longest log.
-    const { lastTerm, softState } = this.#options.raft;
-    return rank === ranks.cannotVote && lastTerm === softState.term ? ranks.cannotWrite : rank;
+    return this.#termMs < backoffMs(memory, count) ? rank : ranks.fit;
   }
 
   get #termMs(): number {

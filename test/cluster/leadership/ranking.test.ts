@@ -5,10 +5,9 @@ import { pollIfOlder, serveHealth } from '#cluster/leadership/health-poll.ts';
 import { RankWatch, type ReportedFaults } from '#cluster/leadership/rank-watch.ts';
 import { ranks } from '#cluster/leadership/ranks.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import { noBytes } from '#protocol/protobuf.ts';
 import type { Heartbeat, NodeReport } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
-import { indexAfter, type NodeId, nodeId } from '#raft/types.ts';
+import { type NodeId, nodeId } from '#raft/types.ts';
 import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
 import {
   a,
@@ -214,21 +213,6 @@ test('a leader whose log reaches no follower steps down', () => {
   propose(node, 'x');
   assert.equal(run(), 'steps down at 5');
   assert.match(alarms.get('writes_stalled') ?? '', /no quorum took its log/);
-});
-
-test('a leader that stepped down can vote again once it has an entry of its successor', () => {
-  const { node, watch, run, follow, tick } = createLeader();
-  propose(node, 'x');
-  run();
-  follow();
-  tick();
-  assert.equal(watch.report.rank, ranks.cannotVote);
-  const { lastIndex: prevIndex, lastTerm: prevTerm, softState, commitIndex } = node.raft;
-  const { term } = softState;
-  const entries = [{ index: indexAfter(prevIndex), term, kind: 'barrier', data: noBytes }] as const;
-  node.receive({ kind: 'append', from: b, to: a, term, prevIndex, prevTerm, entries, commitIndex });
-  tick();
-  assert.equal(watch.report.rank, ranks.cannotWrite);
 });
 
 test('a leader whose writer finds its disk slow gives way, although its log syncs quickly', () => {

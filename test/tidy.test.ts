@@ -80,18 +80,19 @@ test('code that moves the cursor uses `unescaped`, or its sequences would be pri
 });
 
 const testFiles = allFiles.filter(({ path }) => path.startsWith('test/'));
+const testingPage = 'docs/internals/testing.md';
 
 test('tests skip only through e2e/infrastructure/programs.ts, which fails them in CI', () => {
   const others = testFiles.filter(({ path }) => !path.endsWith('/infrastructure/programs.ts'));
   const skips = /\.(?:skip|todo)\(|(?:^|[{,])\s*(?:skip|todo)(?::|,|\s*\})/;
   assert.deepEqual(
-    findViolations(others, (line) => skips.test(line) && !line.includes('CONTRIBUTING.md')),
+    findViolations(others, (line) => skips.test(line) && !line.includes(testingPage)),
     [],
   );
 });
 
-test('every environment switch of the tests is in CONTRIBUTING.md or in an npm script', () => {
-  const documented = ['CONTRIBUTING.md', 'package.json']
+test('every environment switch of the tests is documented or in an npm script', () => {
+  const documented = ['CONTRIBUTING.md', testingPage, 'package.json']
     .map((name) => readFileSync(new URL(`../${name}`, import.meta.url), 'utf8'))
     .join();
   const isUndocumented = (line: string): boolean =>

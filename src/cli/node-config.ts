@@ -46,7 +46,7 @@ export const readTargetConfig = (
   return readNodeConfig(path, options, nodesOnMachine);
 };
 
-/** Whether a setting loads code or weakens security. SECURITY.md lists the latter. */
+/** Whether a setting loads code or weakens security. The threat model lists the latter. */
 const needsTrust = (key: string, text: string): boolean => {
   if (key === 'node.confinement') return text === 'insecure-off';
   const isOn = !['', 'false', '[]'].includes(text);

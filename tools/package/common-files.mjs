@@ -9,7 +9,15 @@ import { manifest, withDependencies } from './locked-packages.mjs';
 /** @import { LockedPackage } from './locked-packages.mjs' */
 /** @typedef {{ loaded: string[], embedded: LockedPackage[] }} Dependencies */
 
-const copiedPaths = ['README.md', 'SECURITY.md', 'CHANGELOG.md', 'LICENSE', 'docs', 'config'];
+const copiedPaths = [
+  'README.md',
+  'SECURITY.md',
+  'CONTRIBUTING.md',
+  'CHANGELOG.md',
+  'LICENSE',
+  'docs',
+  'config',
+];
 
 /** Matches `require("NAME` and `createRequire(...)("NAME`, as esbuild writes them. */
 const requiredName = /(?:\brequire|createRequire\).*\))\("((?:@[\w.-]+\/)?[\w.-]+)/g;

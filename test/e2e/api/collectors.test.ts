@@ -293,7 +293,7 @@ test(
 );
 
 test('Telegraf forwards the metrics of every node to InfluxDB, using a token', {
-  skip: telegraf === '' && 'has its own command in CONTRIBUTING.md',
+  skip: telegraf === '' && 'has its own command in docs/internals/testing.md',
 }, async (t) => {
   const directory = join(cluster.directory, '..', 'telegraf');
   mkdirSync(directory, { mode: 0o700 });

@@ -18,7 +18,9 @@ import { stockadeProgram } from '#test/programs.ts';
 import { filesWith, secretsIn } from '#test/secret-files.ts';
 
 const oldCommit = process.env['STOCKADE_UPGRADE_FROM'];
-const options = { skip: oldCommit === undefined && 'it needs an old release: see CONTRIBUTING.md' };
+const options = {
+  skip: oldCommit === undefined && 'it needs an old release: see docs/internals/testing.md',
+};
 
 interface Store {
   readonly format?: FormatStatus;

@@ -39,7 +39,7 @@ const config = { permissions: ['query'], mutates: true, hrana: true } as const;
 
 const failed = closedObject(
   { message: Type.String(), code: Type.String(), error: Type.String() },
-  { description: 'The request failed as a whole. docs/guides/orms.md has the codes.' },
+  { description: 'The request failed as a whole. docs/reference/libsql.md has the codes.' },
 );
 
 const pipelineResults = closedObject(

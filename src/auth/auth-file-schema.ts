@@ -2,13 +2,14 @@
 // with additional optional keys.
 import * as Type from 'typebox';
 import { closedObject, hexDigits, nullable } from '#json/shapes.ts';
-import { permissionNames } from './principal.ts';
+import { type Permission, permissionNames } from './principal.ts';
 import { userLimits } from './user-limits.ts';
 
 const listOf = <Item extends Type.TSchema>(item: Item, options: Type.TArrayOptions) =>
   Type.Immutable(Type.Array(item, options));
 
-const permissions = (description: string) => listOf(Type.Enum(permissionNames), { description });
+const permissions = (description: string) =>
+  listOf(Type.Unsafe<Permission>(Type.Enum(permissionNames)), { description });
 
 const tableNames = Type.Optional(
   listOf(Type.String({ minLength: 1, maxLength: 200 }), { maxItems: 1000 }),

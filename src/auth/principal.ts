@@ -4,37 +4,54 @@ import { type AddressRange, inRanges } from '#io/addresses.ts';
 import type { TableRules } from './table-rules.ts';
 import type { UserLimits } from './user-limits.ts';
 
-/** Permission names of the auth file. Those shared with rqlite have rqlite's meaning. */
-export const permissionNames = [
-  'all',
-  'execute',
-  'query',
-  'backup',
-  'load',
-  'status',
-  'ready',
-  'ui',
-  'snapshot',
-  'leader-ops',
-  'remove',
-  'join',
-  'join-read-only',
-  'join-read-replica',
-  'metrics',
-  'transaction',
-  'changes',
-  'kill',
-  'vacuum',
-  'admin',
-] as const;
+interface PermissionRow {
+  /**
+   * Whether a request is recorded as administration before it is served, if its route needs this
+   * permission. `if-mutating` applies to the routes that declare `mutates`. Logins and denials are
+   * recorded in any case.
+   */
+  readonly audited: 'always' | 'if-mutating' | 'never';
+}
+
+/** The permissions of the auth file. Those shared with rqlite have rqlite's meaning. */
+const permissionTable = {
+  all: { audited: 'never' },
+  execute: { audited: 'never' },
+  query: { audited: 'never' },
+  backup: { audited: 'always' },
+  load: { audited: 'if-mutating' },
+  status: { audited: 'never' },
+  ready: { audited: 'never' },
+  ui: { audited: 'never' },
+  snapshot: { audited: 'if-mutating' },
+  'leader-ops': { audited: 'if-mutating' },
+  remove: { audited: 'if-mutating' },
+  join: { audited: 'if-mutating' },
+  'join-read-only': { audited: 'if-mutating' },
+  'join-read-replica': { audited: 'if-mutating' },
+  metrics: { audited: 'never' },
+  transaction: { audited: 'never' },
+  changes: { audited: 'never' },
+  kill: { audited: 'if-mutating' },
+  vacuum: { audited: 'never' },
+  admin: { audited: 'if-mutating' },
+} as const satisfies Record<string, PermissionRow>;
 
 /** One permission; `all` stands for every other. */
-export type Permission = (typeof permissionNames)[number];
-
-const permissionSet: ReadonlySet<string> = new Set(permissionNames);
+export type Permission = keyof typeof permissionTable;
 
 /** Permission names are case-sensitive. */
-export const isPermission = (text: string): text is Permission => permissionSet.has(text);
+export const isPermission = (text: string): text is Permission =>
+  Object.hasOwn(permissionTable, text);
+
+export const permissionNames: readonly Permission[] =
+  Object.keys(permissionTable).filter(isPermission);
+
+/** Whether a route that needs this permission is recorded as administration. */
+export const isAudited = (permission: Permission, mutates: boolean): boolean => {
+  const { audited } = permissionTable[permission];
+  return audited === 'always' || (audited === 'if-mutating' && mutates);
+};
 
 /** What a user of the auth file may do, and from where. */
 export interface PrincipalRules {

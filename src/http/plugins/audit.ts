@@ -3,7 +3,7 @@
 
 import type { FastifyRequest } from 'fastify';
 import { type AuditEvent, EventAggregator } from '#audit/audit-event.ts';
-import { credentialIdOf, type Login, type Permission } from '#auth/principal.ts';
+import { credentialIdOf, isAudited, type Login } from '#auth/principal.ts';
 import { CodedError, type ErrorCode } from '#errors.ts';
 import type { Connection } from '#http/connections/connection-table.ts';
 import { sourceOf } from '#io/addresses.ts';
@@ -15,19 +15,6 @@ export interface AuditOptions {
   /** `audit.onFailure`: refuse a request that cannot be recorded, instead of serving it anyway. */
   readonly refuse: boolean;
 }
-
-/** A change that needs one of these permissions is recorded before it is made. */
-const administrativePermissions: ReadonlySet<Permission> = new Set<Permission>([
-  'admin',
-  'load',
-  'snapshot',
-  'leader-ops',
-  'remove',
-  'kill',
-  'join',
-  'join-read-only',
-  'join-read-replica',
-]);
 
 const flushIntervalMs = 1000;
 const pathCharactersMax = 200;
@@ -149,9 +136,7 @@ export class RequestAudit {
 }
 
 const isAdministration = ({ state: { config } }: FastifyRequest): boolean =>
-  config.permissions?.some(
-    (name) => name === 'backup' || (config.mutates === true && administrativePermissions.has(name)),
-  ) === true;
+  config.permissions?.some((name) => isAudited(name, config.mutates === true)) === true;
 
 const describeAction = (request: FastifyRequest): string =>
   `${request.method} ${loggedPath(request)}`;

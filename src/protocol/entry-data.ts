@@ -1,19 +1,18 @@
 // Builds the data of a `command` entry. The node does this from the request that it sent to its
 // writer and from the writer's findings, so a hijacked writer cannot choose the SQL, the user,
 // the time or the kind of an entry. The writer builds the same proposal for its own use.
+
+import { unreachable } from '#invariant.ts';
 import { payloadBytesMax } from '#limits.ts';
 import type { Command, Idempotency } from './command.ts';
-import { decodeLoadStep, isLoadStep } from './load-step.ts';
-import { decodeMaintenance, isMaintenance } from './maintenance-codec.ts';
+import { commandKindOf, executedFirst } from './command-kind.ts';
+import { decodeLoadStep } from './load-step.ts';
+import { decodeMaintenance } from './maintenance-codec.ts';
 import type { Execution, Proposal } from './proposal.ts';
 import type { Mutable } from './protobuf.ts';
 
 /** The largest command, leaving space for its header and recorded failures. */
 export const entryBytesMax = payloadBytesMax + 256 * 1024;
-
-/** Whether these command bytes are SQL, rather than maintenance or a step of a load. */
-export const isSql = (command: Uint8Array): boolean =>
-  !isMaintenance(command) && !isLoadStep(command);
 
 /**
  * Whether every node can read an entry with this command. SQL is not decoded: the leader's writer
@@ -21,9 +20,22 @@ export const isSql = (command: Uint8Array): boolean =>
  */
 export const isProposable = (command: Uint8Array): boolean => {
   if (command.length === 0 || command.length > payloadBytesMax) return false;
+  const kind = commandKindOf(command);
+  switch (kind) {
+    case 'sql':
+      return true;
+    case 'load-step':
+      return canDecode(decodeLoadStep, command);
+    case 'maintenance':
+      return canDecode(decodeMaintenance, command);
+    default:
+      return unreachable(kind);
+  }
+};
+
+const canDecode = (decode: (input: Uint8Array) => unknown, command: Uint8Array): boolean => {
   try {
-    if (isLoadStep(command)) decodeLoadStep(command);
-    return !isMaintenance(command) || decodeMaintenance(command) !== undefined;
+    return decode(command) !== undefined;
   } catch {
     return false;
   }
@@ -31,7 +43,7 @@ export const isProposable = (command: Uint8Array): boolean => {
 
 /** All that a writer contributes to an entry. See `Proposal` for the fields. */
 export interface Findings {
-  /** Present exactly if the command is SQL. */
+  /** Present exactly if the command's kind is `executedFirst`. */
   readonly execution?: Execution;
 }
 
@@ -47,7 +59,7 @@ export const proposalOf = (
 ): Proposal => {
   const proposal: Mutable<Proposal> = { timeMs, clusterTimeMs, seed, engine, command };
   if (execution !== undefined) proposal.execution = execution;
-  if (digestsRows && isSql(command)) proposal.digestsRows = digestsRows;
+  if (digestsRows && executedFirst[commandKindOf(command)]) proposal.digestsRows = digestsRows;
   return proposal;
 };
 

@@ -1,7 +1,8 @@
 // The log entries that replicate a database file; see docs/internals/formats/load.md.
 import type { WriteOrigin } from './command.ts';
+import { commandFormats } from './command-kind.ts';
 import { LoadStepSchema } from './generated/load_pb.js';
-import { decodeProto, encodeProto, formatOf, malformedMessage } from './protobuf.ts';
+import { decodeProto, encodeProto, malformedMessage } from './protobuf.ts';
 
 /** After this much cluster time without a step, a load loses its lock and may be displaced. */
 export const loadExpiryMs = 30_000;
@@ -47,16 +48,11 @@ export type LoadStep = StepBase &
     | { readonly kind: 'abandon' }
   );
 
-// The format number distinguishes a LoadStep (load.proto) from a command in the log.
-
-const loadFormat = 3;
+const loadFormat = commandFormats['load-step'];
 const digestBytes = 32;
 
 /** In the order of LoadStepKind, which counts from 1. */
 const kinds: readonly LoadStep['kind'][] = ['chunk', 'database', 'lock', 'abandon'];
-
-/** Whether the command of a proposal is a step of a load. */
-export const isLoadStep = (input: Uint8Array): boolean => formatOf(input) === loadFormat;
 
 export const encodeLoadStep = (step: LoadStep): Buffer =>
   encodeProto(LoadStepSchema, {

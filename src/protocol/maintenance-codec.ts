@@ -1,16 +1,14 @@
-// Replicated maintenance commands. Their format number distinguishes them from commands (1) and
-// load steps (3) in the log. See docs/internals/formats/command.md.
+// Replicated maintenance commands. See docs/internals/formats/command.md.
 import type { Command } from './command.ts';
+import { commandFormats } from './command-kind.ts';
 import { MaintenanceSchema } from './generated/command_pb.js';
-import { decodeProto, encodeProto, formatOf } from './protobuf.ts';
+import { decodeProto, encodeProto } from './protobuf.ts';
 
 /** `vacuum` reclaims free pages. `optimize` updates the query planner's statistics. */
 export type MaintenanceKind = 'vacuum' | 'optimize';
 
 /** In the order of Maintenance.Kind in command.proto, which starts at 1. */
 export const maintenanceKinds: readonly MaintenanceKind[] = ['vacuum', 'optimize'];
-
-const maintenanceFormat = 5;
 
 /** Who asked for the maintenance. It has no effect on how that is applied. */
 type Sender = Pick<Command, 'user' | 'requestId' | 'credentialId' | 'clientAddress'>;
@@ -19,12 +17,9 @@ type Sender = Pick<Command, 'user' | 'requestId' | 'credentialId' | 'clientAddre
 export const encodeMaintenance = (kind: MaintenanceKind, sender?: Sender): Buffer =>
   encodeProto(MaintenanceSchema, {
     ...sender,
-    format: maintenanceFormat,
+    format: commandFormats.maintenance,
     kind: maintenanceKinds.indexOf(kind) + 1,
   });
-
-/** Whether the command of a proposal is a maintenance command. */
-export const isMaintenance = (input: Uint8Array): boolean => formatOf(input) === maintenanceFormat;
 
 /** Undefined for a kind that this version does not know. */
 export const decodeMaintenance = (input: Uint8Array): MaintenanceKind | undefined =>

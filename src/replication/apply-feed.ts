@@ -5,12 +5,12 @@
 import { EventEmitter } from 'node:events';
 import type { AppliedBatch, BlockedEntry, CommittedEntry } from '#db/writer/writer.ts';
 import type { CodedError } from '#errors.ts';
-import { invariant } from '#invariant.ts';
+import { invariant, unreachable } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
 import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
 import type { DurableLog } from '#log/durable-log.ts';
-import { decodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
-import { isMaintenance } from '#protocol/maintenance-codec.ts';
+import { commandKindOf } from '#protocol/command-kind.ts';
+import { decodeLoadStep } from '#protocol/load-step.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
@@ -215,13 +215,25 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
   get #installMs(): number {
     let bytes = 0;
     for (const { kind, data } of this.#frames[0] ?? []) {
-      if (kind !== 'command') continue;
-      const { command } = decodeProposal(data);
-      const step = isLoadStep(command) ? decodeLoadStep(command) : undefined;
-      if (step?.kind === 'database') bytes += step.bytes;
-      if (isMaintenance(command)) bytes += this.#databaseBytes;
+      if (kind === 'command') bytes += this.#installBytesOf(decodeProposal(data).command);
     }
     return bytes / installBytesPerMs;
+  }
+
+  #installBytesOf(command: Uint8Array): number {
+    const kind = commandKindOf(command);
+    switch (kind) {
+      case 'sql':
+        return 0;
+      case 'load-step': {
+        const step = decodeLoadStep(command);
+        return step.kind === 'database' ? step.bytes : 0;
+      }
+      case 'maintenance':
+        return this.#databaseBytes;
+      default:
+        return unreachable(kind);
+    }
   }
 
   get #databaseBytes(): number {

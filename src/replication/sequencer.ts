@@ -18,7 +18,7 @@
 // This module has no I/O and no clock of its own, so the simulator runs it.
 import type { EntryId } from '#db/writer/state-machine.ts';
 import { invariant } from '#invariant.ts';
-import { isMaintenance } from '#protocol/maintenance-codec.ts';
+import { type CommandKind, commandKindOf } from '#protocol/command-kind.ts';
 import { noResults, type Outcome } from '#protocol/outcome.ts';
 import {
   backendRefusalOf,
@@ -171,6 +171,13 @@ const barriersMax = 16_384;
 const barrierDeadlineMs = 30_000;
 /** A deposed leader lets a request finish within this time, which is cheaper than a new writer. */
 const deposedGraceMs = 100;
+
+/** Whether the time from proposing a command to applying it counts against its user's share. */
+const chargedUntilApplied: Readonly<Record<CommandKind, boolean>> = {
+  sql: false,
+  'load-step': false,
+  maintenance: true,
+};
 
 /**
  * Whether its COMMIT reloads the schema, loads data or does maintenance. That time would count
@@ -585,7 +592,8 @@ export class Sequencer {
     const nowMs = this.#now();
     const entries = finished.map(({ write, data, outcome }, offset): Entry => {
       const { request } = write;
-      const respond = isMaintenance(request.command) ? this.#timeMaintenance(write) : write.respond;
+      const isTimed = chargedUntilApplied[commandKindOf(request.command)];
+      const respond = isTimed ? this.#timeMaintenance(write) : write.respond;
       const index = logIndex(proposed.index + offset);
       const expiresMs = nowMs + request.deadlineMs;
       this.#proposed.add({ index, term, respond, outcome, render: request.render, expiresMs });

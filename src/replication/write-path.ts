@@ -6,12 +6,13 @@
 import { createHash } from 'node:crypto';
 import type { Settings } from '#config/settings.ts';
 import type { HeldBegin, RefusedRequest } from '#db/writer/writer.ts';
-import { invariant } from '#invariant.ts';
+import { invariant, unreachable } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
 import type { Random } from '#io/random.ts';
 import { payloadBytesMax } from '#limits.ts';
 import type { DurableLog } from '#log/durable-log.ts';
 import { decodeCommand, decodeCommandHeader, encodeCommand } from '#protocol/command-codec.ts';
+import { commandKindOf } from '#protocol/command-kind.ts';
 import {
   type EntryInputs,
   entryBytesMax,
@@ -457,12 +458,25 @@ const reportResults = (
  * each retry. It includes the values, so that the SQL can be resent for a smaller range of rows.
  */
 const fingerprintOf = ({ command }: WriteRequest): string => {
+  const kind = commandKindOf(command);
+  switch (kind) {
+    case 'sql':
+      return sqlFingerprintOf(command);
+    case 'load-step':
+    case 'maintenance':
+      return createHash('sha256').update(command).digest('base64');
+    default:
+      return unreachable(kind);
+  }
+};
+
+const sqlFingerprintOf = (command: Uint8Array): string => {
   const hash = createHash('sha256');
   try {
     const { encodedStatements, transaction, changesSchema, user } = decodeCommandHeader(command);
     hash.update(JSON.stringify([transaction, changesSchema, user])).update(encodedStatements);
   } catch {
-    // A step of a load and maintenance are not encoded as a Command, so all their bytes count.
+    // Only the writer refuses a malformed command. Here, all of its bytes count.
     hash.update(command);
   }
   return hash.digest('base64');

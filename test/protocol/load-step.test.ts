@@ -4,10 +4,10 @@ import { test } from 'node:test';
 import { CodedError } from '#errors.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
+import { commandKindOf } from '#protocol/command-kind.ts';
 import {
   decodeLoadStep,
   encodeLoadStep,
-  isLoadStep,
   type LoadStep,
   loadChunkBytesMax,
 } from '#protocol/load-step.ts';
@@ -42,11 +42,11 @@ test("the load step and command decoders reject each other's input", () => {
     user: '',
     requestId: '',
   });
-  assert.equal(isLoadStep(command), false);
+  assert.equal(commandKindOf(command), 'sql');
   assert.throws(() => decodeLoadStep(command), CodedError);
   for (const step of steps) {
     const bytes = encodeLoadStep(step);
-    assert.equal(isLoadStep(bytes), true);
+    assert.equal(commandKindOf(bytes), 'load-step');
     assert.throws(() => decodeCommand(bytes), CodedError);
   }
 });
@@ -63,7 +63,7 @@ test('a command is never mistaken for a load step, with or without an idempotenc
   };
   const idempotency = { key: 'k', digest: Buffer.alloc(32), render: 1 };
   for (const one of [command, { ...command, idempotency }]) {
-    assert.equal(isLoadStep(encodeCommand(one)), false);
+    assert.equal(commandKindOf(encodeCommand(one)), 'sql');
   }
 });
 

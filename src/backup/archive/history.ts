@@ -1,12 +1,11 @@
 // Describes the writes in archived log entries.
+
+import { unreachable } from '#invariant.ts';
 import type { Command, Value, WriteOrigin } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
-import { decodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
-import {
-  decodeMaintenance,
-  decodeMaintenanceSender,
-  isMaintenance,
-} from '#protocol/maintenance-codec.ts';
+import { type CommandKind, commandKindOf } from '#protocol/command-kind.ts';
+import { decodeLoadStep } from '#protocol/load-step.ts';
+import { decodeMaintenance, decodeMaintenanceSender } from '#protocol/maintenance-codec.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/types.ts';
 import { quoteString } from '#sql/names.ts';
@@ -20,6 +19,7 @@ export interface ArchivedStatement extends WriteOrigin {
 
 /** A request, or a whole interactive transaction. */
 export interface ArchivedWrite {
+  readonly kind: CommandKind;
   readonly index: number;
   /** The leader's clock, in milliseconds since the Unix epoch. */
   readonly timeMs: number;
@@ -27,32 +27,38 @@ export interface ArchivedWrite {
   readonly user: string;
   readonly requestId: string;
   readonly statements: readonly ArchivedStatement[];
-  /** A VACUUM, or the cluster's ANALYZE. Neither changes a row. */
-  readonly isMaintenance?: true;
 }
 
 /** Undefined if the entry is not a write. @throws CodedError `bad_request` if it is malformed */
-export const writeIn = ({ index, kind, data }: Entry): ArchivedWrite | undefined => {
-  if (kind !== 'command') return undefined;
+export const writeIn = (entry: Entry): ArchivedWrite | undefined => {
+  if (entry.kind !== 'command') return undefined;
+  const { index, data } = entry;
   const { timeMs, command: bytes } = decodeProposal(data);
   const only = (sql: string, { credentialId, clientAddress }: WriteOrigin = {}) => [
     { sql, positional: [], named: [], credentialId, clientAddress },
   ];
-  if (isMaintenance(bytes)) {
-    const { user, requestId, ...origin } = decodeMaintenanceSender(bytes);
-    const statements = only(decodeMaintenance(bytes) === 'vacuum' ? 'VACUUM' : 'ANALYZE', origin);
-    return { index, timeMs, user, requestId, statements, isMaintenance: true };
+  const kind = commandKindOf(bytes);
+  switch (kind) {
+    case 'sql': {
+      const command = decodeCommand(bytes);
+      const steps = command.interactive?.steps?.map(decodeCommand) ?? [command];
+      const { user, requestId } = command;
+      return { kind, index, timeMs, user, requestId, statements: steps.flatMap(statementsOf) };
+    }
+    case 'load-step': {
+      const step = decodeLoadStep(bytes);
+      if (step.kind !== 'database') return undefined;
+      const statements = only(`-- a load of ${step.bytes} bytes replaces the database`, step);
+      return { kind, index, timeMs, user: step.user, requestId: step.requestId, statements };
+    }
+    case 'maintenance': {
+      const { user, requestId, ...origin } = decodeMaintenanceSender(bytes);
+      const statements = only(decodeMaintenance(bytes) === 'vacuum' ? 'VACUUM' : 'ANALYZE', origin);
+      return { kind, index, timeMs, user, requestId, statements };
+    }
+    default:
+      return unreachable(kind);
   }
-  if (isLoadStep(bytes)) {
-    const step = decodeLoadStep(bytes);
-    if (step.kind !== 'database') return undefined;
-    const statements = only(`-- a load of ${step.bytes} bytes replaces the database`, step);
-    return { index, timeMs, user: step.user, requestId: step.requestId, statements };
-  }
-  const command = decodeCommand(bytes);
-  const steps = command.interactive?.steps?.map(decodeCommand) ?? [command];
-  const { user, requestId } = command;
-  return { index, timeMs, user, requestId, statements: steps.flatMap(statementsOf) };
 };
 
 const statementsOf = ({

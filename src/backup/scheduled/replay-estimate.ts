@@ -1,7 +1,10 @@
 // Estimates from the node's log how long a restore would take to replay the entries after a backup.
 // The archive would not do, because a node may have no key to read it.
+
+import { unreachable } from '#invariant.ts';
 import type { DurableLog } from '#log/durable-log.ts';
-import { decodeMaintenance, isMaintenance } from '#protocol/maintenance-codec.ts';
+import { commandKindOf } from '#protocol/command-kind.ts';
+import { decodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import { type Entry, logIndex } from '#raft/types.ts';
 
@@ -48,6 +51,15 @@ export class ReplayEstimate {
 const replayMsOf = ({ kind, data }: Entry): number | undefined => {
   if (kind !== 'command') return 0;
   const { command, execution } = decodeProposal(data);
-  if (isMaintenance(command) && decodeMaintenance(command) === 'vacuum') return undefined;
-  return entryMs + (execution?.cpuMs ?? 0);
+  const ms = entryMs + (execution?.cpuMs ?? 0);
+  const commandKind = commandKindOf(command);
+  switch (commandKind) {
+    case 'sql':
+    case 'load-step':
+      return ms;
+    case 'maintenance':
+      return decodeMaintenance(command) === 'vacuum' ? undefined : ms;
+    default:
+      return unreachable(commandKind);
+  }
 };

@@ -2,9 +2,10 @@
 // add one. A connection has every function of an extension, listed or not.
 import { refuseUnlistedNames } from '#db/authorizer/extension-rules.ts';
 import { CodedError } from '#errors.ts';
+import { unreachable } from '#invariant.ts';
 import { operatorExtensions } from '#io/extension-list.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
-import { isSql } from '#protocol/entry-data.ts';
+import { commandKindOf } from '#protocol/command-kind.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/types.ts';
 import { parseText } from '#sql/statement-text.ts';
@@ -17,16 +18,28 @@ import { parseText } from '#sql/statement-text.ts';
  */
 export const checkEntry = ({ index, kind, data }: Entry): void => {
   if (kind !== 'command' || operatorExtensions().length === 0) return;
-  const proposal = decodeProposal(data);
-  if (!isSql(proposal.command)) return;
-  const command = decodeCommand(proposal.command);
-  const steps = command.interactive?.steps?.map(decodeCommand) ?? [command];
-  const texts = steps.flatMap((step) => step.texts);
+  const texts = sqlTextsIn(decodeProposal(data).command);
   for (const { text } of texts.flatMap((whole) => parseText(whole).statements)) {
     const refusal = refuseUnlistedNames(text);
     if (refusal === undefined) continue;
     throw new CodedError('backup_invalid', `entry ${index} is refused: ${refusal.reason}`, {
       hint: `It may be forged: restore with --before ${index}. If the cluster did run it, list the name for this restore.`,
     });
+  }
+};
+
+const sqlTextsIn = (bytes: Uint8Array): readonly string[] => {
+  const kind = commandKindOf(bytes);
+  switch (kind) {
+    case 'sql': {
+      const command = decodeCommand(bytes);
+      const steps = command.interactive?.steps?.map(decodeCommand) ?? [command];
+      return steps.flatMap((step) => step.texts);
+    }
+    case 'load-step':
+    case 'maintenance':
+      return [];
+    default:
+      return unreachable(kind);
   }
 };

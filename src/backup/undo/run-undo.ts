@@ -8,6 +8,7 @@ import { planRestore, type RestoreTarget, selectRuns } from '#backup/restore/tar
 import type { Catalog, Run } from '#backup/store/catalog.ts';
 import type { Segment } from '#backup/store/object-names.ts';
 import { CodedError } from '#errors.ts';
+import type { CommandKind } from '#protocol/command-kind.ts';
 import { parseText } from '#sql/statement-text.ts';
 import { cannotUndo, type UndoReport } from './report.ts';
 
@@ -67,6 +68,13 @@ export const runUndo = async (
   return { ...chosen, replay: { ...end, report } };
 };
 
+/** Whether a write can change a row. Neither VACUUM nor the cluster's ANALYZE does. */
+const changesRows: Readonly<Record<CommandKind, boolean>> = {
+  sql: true,
+  'load-step': true,
+  maintenance: false,
+};
+
 /** Searches all runs, as `history` does, so that a match before a gap is not overlooked. */
 const chooseWrites = async (
   runs: readonly Run[],
@@ -86,7 +94,7 @@ const chooseWrites = async (
   for await (const { write, segment } of readWrites([...segments], options)) {
     const { index, user, statements } = write;
     // A filter chooses neither a VACUUM nor the cluster's own writes, which have no user.
-    const isCandidate = named.size > 0 ? named.has(index) : user !== '' && !write.isMaintenance;
+    const isCandidate = named.size > 0 ? named.has(index) : user !== '' && changesRows[write.kind];
     if (!isCandidate || except.has(index) || filter.select(write).length === 0) continue;
     if (!reachable.has(segment)) {
       const place = `timeline ${segment.timeline} of cluster ${segment.cluster}`;

@@ -6,9 +6,9 @@ import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import type { KeptWrite } from '#db/writer/session.ts';
 import type { AppliedBatch } from '#db/writer/writer.ts';
-import { invariant } from '#invariant.ts';
+import { invariant, unreachable } from '#invariant.ts';
 import type { FileSystem } from '#io/file-system.ts';
-import { isLoadStep } from '#protocol/load-step.ts';
+import { commandKindOf } from '#protocol/command-kind.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/types.ts';
 import { KeptColumns } from './kept-columns.ts';
@@ -99,9 +99,20 @@ export class UndoRecorder implements ReplayObserver {
   }
 
   #refuseLoad({ index, data }: Entry): void {
-    if (!isLoadStep(decodeProposal(data).command)) return;
-    if (this.#chosen.has(index)) throw cannotUndo(index, 'it is a load');
-    throw cannotUndo(this.firstIndex, `a load has replaced the database since, in entry ${index}`);
+    const kind = commandKindOf(decodeProposal(data).command);
+    switch (kind) {
+      case 'sql':
+      case 'maintenance':
+        return;
+      case 'load-step':
+        if (this.#chosen.has(index)) throw cannotUndo(index, 'it is a load');
+        throw cannotUndo(
+          this.firstIndex,
+          `a load has replaced the database since, in entry ${index}`,
+        );
+      default:
+        unreachable(kind);
+    }
   }
 
   #addChosen({ index }: Entry, { rows }: EntryChanges, schema: Schema): void {

@@ -8,12 +8,13 @@ import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { CodedError } from '#errors.ts';
-import { invariant } from '#invariant.ts';
+import { invariant, unreachable } from '#invariant.ts';
 import type { Clock } from '#io/clock.ts';
 import { batchOutcomesBytesMax } from '#limits.ts';
 import { type Command, transactionStartIndex } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
-import { entryBytesMax, isSql, proposalOf } from '#protocol/entry-data.ts';
+import { commandKindOf } from '#protocol/command-kind.ts';
+import { entryBytesMax, proposalOf } from '#protocol/entry-data.ts';
 import { outcomeBytesOf } from '#protocol/outcome.ts';
 import { encodeProposal, type Proposal } from '#protocol/proposal.ts';
 import { noBytes } from '#protocol/protobuf.ts';
@@ -207,11 +208,26 @@ export class Leader {
     const { clusterTimeMs, engine } = this.#timeAndEngine(batch);
     const inputs = { timeMs, clusterTimeMs, seed, engine, command: request.command };
     const proposal = proposalOf(inputs, batch.digestsRows === true);
-    if (!isSql(request.command)) {
-      // Maintenance and loads cannot be rolled back, so they run when their entry is committed.
-      if (machine.hasOpenEntries) return postponed;
-      return { kind: 'executed', proposal, findings: {}, entryBytes: proposalBytesOf(proposal) };
+    const kind = commandKindOf(request.command);
+    switch (kind) {
+      case 'sql':
+        return this.#executeSql(request, entry, proposal);
+      case 'load-step':
+      case 'maintenance':
+        // These cannot be rolled back, so they run when their entry is committed.
+        if (machine.hasOpenEntries) return postponed;
+        return { kind: 'executed', proposal, findings: {}, entryBytes: proposalBytesOf(proposal) };
+      default:
+        return unreachable(kind);
     }
+  }
+
+  #executeSql(
+    request: TicketedRequest,
+    entry: EntryId,
+    proposal: Proposal,
+  ): ExecutedRequest | StaleRequest | RefusedRequest | typeof postponed {
+    const machine = this.#machine;
     this.#limitCachedWork();
     const startedCpuMs = this.#clock.cpuMs();
     const command = decodeCommand(request.command);

@@ -30,15 +30,15 @@ import {
   type VerificationChange,
 } from '#db/storage/verification.ts';
 import { CodedError } from '#errors.ts';
-import { invariant } from '#invariant.ts';
+import { invariant, unreachable } from '#invariant.ts';
 import type { FileEffects } from '#io/write-file-atomically.ts';
 import { batchOutcomesBytesMax } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
+import { commandKindOf, executedFirst } from '#protocol/command-kind.ts';
 import { decodeConfiguration, encodeConfiguration } from '#protocol/configuration-codec.ts';
-import { isSql } from '#protocol/entry-data.ts';
 import { decodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
-import { decodeMaintenance, isMaintenance } from '#protocol/maintenance-codec.ts';
+import { decodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { type Outcome, outcomeBytesOf } from '#protocol/outcome.ts';
 import { decodeProposal, type Execution, type Proposal } from '#protocol/proposal.ts';
 import { malformedMessage, noBytes } from '#protocol/protobuf.ts';
@@ -365,14 +365,28 @@ export class StateMachine {
     if (!haveSameArithmetic(proposal.engine ?? engineId, engineId)) {
       return this.#block(entry, proposal, 'computes other floating-point results');
     }
-    if (!isSql(proposal.command)) {
-      this.#commit();
-      const problem = isMaintenance(proposal.command)
-        ? this.#maintain(entry, proposal)
-        : this.#load(entry, proposal);
-      if (!this.#isReplaced) this.#commit();
-      return { kind: 'results', json: noBytes, error: problem ?? '', microseconds: 0 };
+    const kind = commandKindOf(proposal.command);
+    switch (kind) {
+      case 'sql':
+        return this.#applySql(entry, proposal);
+      case 'load-step':
+        return this.#applyAlone(() => this.#load(entry, proposal));
+      case 'maintenance':
+        return this.#applyAlone(() => this.#maintain(entry, proposal));
+      default:
+        return unreachable(kind);
     }
+  }
+
+  /** Applies an entry in a transaction of its own. `apply` returns why it is refused, if it is. */
+  #applyAlone(apply: () => string | undefined): Outcome {
+    this.#commit();
+    const problem = apply();
+    if (!this.#isReplaced) this.#commit();
+    return { kind: 'results', json: noBytes, error: problem ?? '', microseconds: 0 };
+  }
+
+  #applySql(entry: CommittedEntry, proposal: Proposal): Outcome | undefined {
     const command = decodeCommand(proposal.command);
     const { outcome, execution } = this.#executeCommitted(entry, proposal, command, entry.render);
     const expected = proposal.execution ?? execution;
@@ -588,7 +602,7 @@ export class StateMachine {
     for (const open of this.#openEntries) {
       if (!('proposal' in open)) continue;
       const { engine = engineId, execution, command } = open.proposal;
-      if (haveSameBuild(engine, engineId) || !isSql(command)) continue;
+      if (haveSameBuild(engine, engineId) || !executedFirst[commandKindOf(command)]) continue;
       this.#otherEngines.add(engine);
       if (execution?.rowsDigest === undefined)
         change = { ...change, unverifiedIndex: open.entry.index };

@@ -1,12 +1,13 @@
 // Replaces a committed entry that no writer can finish, on a majority of the nodes, by one that
 // only records an error. The other nodes notice that their log differs, and install a snapshot.
 import { votingNames } from '#cluster/membership/members.ts';
+import { unreachable } from '#invariant.ts';
 import type { FileSystem } from '#io/file-system.ts';
 import { entryDigest } from '#log/entry-digest.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
-import { decodeLoadStep, encodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
-import { isMaintenance } from '#protocol/maintenance-codec.ts';
+import { commandKindOf } from '#protocol/command-kind.ts';
+import { decodeLoadStep, encodeLoadStep } from '#protocol/load-step.ts';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { type Entry, logIndex } from '#raft/types.ts';
 import { recordedError } from '#sql/statement-text.ts';
@@ -123,13 +124,20 @@ const encodeErrorCommand = (
   });
 
 const neutralCommand = (bytes: Uint8Array): Uint8Array => {
-  if (isMaintenance(bytes)) return encodeErrorCommand({ schemaIndex: 0, user: '', requestId: '' });
-  if (isLoadStep(bytes)) {
-    // Abandoning the load also discards its chunks.
-    const { load, user, requestId } = decodeLoadStep(bytes);
-    return encodeLoadStep({ kind: 'abandon', load, user, requestId });
+  const kind = commandKindOf(bytes);
+  switch (kind) {
+    case 'sql':
+      return encodeErrorCommand(decodeCommand(bytes));
+    case 'load-step': {
+      // Abandoning the load also discards its chunks.
+      const { load, user, requestId } = decodeLoadStep(bytes);
+      return encodeLoadStep({ kind: 'abandon', load, user, requestId });
+    }
+    case 'maintenance':
+      return encodeErrorCommand({ schemaIndex: 0, user: '', requestId: '' });
+    default:
+      return unreachable(kind);
   }
-  return encodeErrorCommand(decodeCommand(bytes));
 };
 
 /** The replacement for a command entry. It keeps the index, term, time, seed and user. */

@@ -17,7 +17,7 @@ import {
   text,
 } from '#json/message-shape.ts';
 import { count, hexDigits } from '#json/shapes.ts';
-import { isSql } from '#protocol/entry-data.ts';
+import { commandKindOf, executedFirst } from '#protocol/command-kind.ts';
 import { outcomeSchema } from '#protocol/outcome-schema.ts';
 import { samplesSchema } from '#telemetry/sample-schema.ts';
 import type { ReportedResult } from './reported-result.ts';
@@ -113,7 +113,8 @@ export const writerChecks: ChildChecks<WriterService, WriterEvents> = {
     execute: (results, { requests }) =>
       results.every((result, offset) => {
         const request = requests[offset];
-        return request !== undefined && fitsCommand(result, isSql(request.command));
+        if (request === undefined) return false;
+        return fitsCommand(result, executedFirst[commandKindOf(request.command)]);
       }),
     finishHeld: (result) => fitsCommand(result, true),
   },

@@ -4,7 +4,8 @@ import { test } from 'node:test';
 import { CodedError } from '#errors.ts';
 import { resultOf } from '#http/service/data-request.ts';
 import { LoadReplication } from '#http/service/load.ts';
-import { decodeLoadStep, isLoadStep } from '#protocol/load-step.ts';
+import { commandKindOf } from '#protocol/command-kind.ts';
+import { decodeLoadStep } from '#protocol/load-step.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 
 test('a refused last step does not block the next load', async (t) => {
@@ -14,7 +15,11 @@ test('a refused last step does not block the next load', async (t) => {
   let refusals = 1;
   t.mock.method(backend, 'propose', async (...[proposal]: Parameters<typeof propose>) => {
     const { command } = proposal;
-    if (isLoadStep(command) && decodeLoadStep(command).kind === 'database' && refusals-- > 0) {
+    if (
+      commandKindOf(command) === 'load-step' &&
+      decodeLoadStep(command).kind === 'database' &&
+      refusals-- > 0
+    ) {
       return { kind: 'refused', code: 'disk_full', message: 'not now', applied: 'no' };
     }
     return propose(proposal);

@@ -7,7 +7,7 @@ const commandKinds = ['sql', 'load-step', 'maintenance'] as const;
 
 export type CommandKind = (typeof commandKinds)[number];
 
-/** The number in field 1 of each kind's message. Logs and archives store it, so it never changes. */
+/** The number in field 1 of each kind's message. It is stored, so it never changes. */
 export const commandFormats: Readonly<Record<CommandKind, number>> = {
   sql: formatVersion,
   'load-step': 3,

@@ -1,8 +1,7 @@
 // Compares the write rate with and without the archive and during restore drills, and the rate of
 // replay with that of the writes. The argument is the length of a run in seconds.
 // All clusters have three nodes, and the store is a directory on their disk. Needs wrk.
-// With --restore-mb=SIZE, it times the restore of a database of that size instead.
-// With --undo-rows=COUNT, it times the undo of a delete of that many rows.
+// With --undo-rows=COUNT, it times the undo of a delete of that many rows instead.
 import assert from 'node:assert/strict';
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -13,13 +12,12 @@ import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { currentPrograms } from '../bundle.mjs';
 import { servers, startStockade } from './clusters.ts';
 import { measureCommand } from './measure-command.ts';
-import { measureLargeRestore } from './restore.ts';
 import { measureUndo } from './undo.ts';
 import { literalUpdate } from './workloads.ts';
 import { alternate } from './wrk.ts';
 
 const { values, positionals } = parseArgs({
-  options: { 'restore-mb': { type: 'string' }, 'undo-rows': { type: 'string' } },
+  options: { 'undo-rows': { type: 'string' } },
   allowPositionals: true,
 });
 const seconds = Number(positionals[0] ?? 8);
@@ -73,8 +71,7 @@ const measureArchive = async (): Promise<readonly string[]> => {
 };
 
 const measure = (): Promise<readonly string[]> => {
-  const { 'restore-mb': megabytes, 'undo-rows': rows } = values;
-  if (megabytes) return measureLargeRestore(program, Number(megabytes));
+  const { 'undo-rows': rows } = values;
   return rows ? measureUndo(program, directory, Number(rows)) : measureArchive();
 };
 

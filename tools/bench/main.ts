@@ -30,6 +30,7 @@ import { type ImportOptions, imports } from './imports.ts';
 import { migrations } from './migrations.ts';
 import { copyWithProbe, type ProbeOptions, takeReports } from './probe.ts';
 import { cpuMicrosecondsOf, memoryMiBOf } from './process-tree.ts';
+import { measureRebuild } from './rebuild.ts';
 import { median } from './timing.ts';
 import { addUsers } from './users.ts';
 import { measureVectors } from './vectors.ts';
@@ -327,6 +328,15 @@ const importing = async (options: ImportOptions & Pick<Options, 'commit'>): Prom
   }
 };
 
+const rebuild = async (options: { megabytes: number; commit?: string }): Promise<void> => {
+  const { name, programs } = await namedBuild(options.commit);
+  const main = join(programs, 'src/cli/main.js');
+  const cost = await measureRebuild(main, directory, options.megabytes);
+  printHeadings('Rebuild', 'MB', 'Takes (s)', 'CPU (s)', 'Disk (MB)', 'Largest node (MiB)');
+  const { databaseBytes, seconds, cpuSeconds, diskBytes, memoryMiB } = cost;
+  printRow(name, databaseBytes / 1e6, seconds, cpuSeconds, diskBytes / 1e6, memoryMiB);
+};
+
 const users = async ({ seconds, only }: Pick<Options, 'seconds' | 'only'>): Promise<void> => {
   const stockade = await start(1);
   const scenarios = await addUsers(stockade, join(directory, 'stockade'));
@@ -413,6 +423,12 @@ program
   .option('--commit <commit>', 'measure this commit instead')
   .option('--only <regex>', 'run the imports whose names match', '')
   .action(importing);
+program
+  .command('rebuild')
+  .description('time, disk and memory until three new nodes have restored a store and take writes')
+  .option('--megabytes <n>', 'size of the database', Number, 1000)
+  .option('--commit <commit>', 'measure this commit instead')
+  .action(rebuild);
 program
   .command('users')
   .description('small reads by 1, 5 and 50 active users, on one node')

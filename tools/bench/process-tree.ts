@@ -1,5 +1,6 @@
-// Reads the CPU time, context switches and memory of process trees from Linux's /proc.
-import { readdirSync, readFileSync } from 'node:fs';
+// Reads the CPU time, context switches, memory and disk space of process trees from Linux's /proc.
+import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { join } from 'node:path';
 
 /** Ticks a second of the kernel's CPU accounting, the same on every architecture we run on. */
 const ticksPerSecond = 100;
@@ -86,3 +87,20 @@ export const memoryMiBOf = (roots: readonly number[]): number =>
     const summary = readOr(() => readFileSync(`/proc/${pid}/smaps_rollup`, 'latin1'), '');
     return sum + Number(/^Pss:\s+(\d+)/m.exec(summary)?.[1] ?? 0) / 1024;
   }, 0);
+
+const pathsIn = (directory: string, recursive: boolean): readonly string[] =>
+  readOr(() => readdirSync(directory, { recursive, encoding: 'utf8' }), []).map((name) =>
+    join(directory, name),
+  );
+
+/** The space of the files below `directory`, and of deleted files that the processes hold open. */
+export const diskBytesOf = (roots: readonly number[], directory: string): number => {
+  const statusOf = (path: string) => readOr(() => [statSync(path)], []);
+  const named = pathsIn(directory, true).flatMap(statusOf);
+  const deleted = treeOf(roots)
+    .flatMap((pid) => pathsIn(`/proc/${pid}/fd`, false))
+    .flatMap(statusOf)
+    .filter(({ nlink }) => nlink === 0);
+  const blocksByInode = new Map([...named, ...deleted].map(({ ino, blocks }) => [ino, blocks]));
+  return blocksByInode.values().reduce((sum, blocks) => sum + 512 * blocks, 0);
+};

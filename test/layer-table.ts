@@ -147,6 +147,7 @@ export const moduleRules: readonly ModuleRule[] = [
   {
     module: 'node:net',
     only: [
+      'io/host-port.ts',
       'transport/',
       'cluster/',
       'http/',

@@ -10,6 +10,7 @@ import { retentionBytesDefault, retentionBytesMin } from '#db/changes/limits.ts'
 import { userFields } from '#identity/certificate-uri.ts';
 import { isNodeName, type NodeName } from '#identity/names.ts';
 import { parseAddressRange } from '#io/addresses.ts';
+import { parseHostPort } from '#io/host-port.ts';
 import { parseTimeMs, timeFormat } from '#io/time-text.ts';
 import {
   bodyBytesMax,
@@ -23,7 +24,6 @@ import {
   statementDeadlineMs,
   transactionTotalMs,
 } from '#limits.ts';
-import { parseHostPort } from '#transport/peer-address.ts';
 import { extensionList } from './extension-setting.ts';
 import {
   address,

@@ -2,6 +2,7 @@
 
 import type { TLSSocket } from 'node:tls';
 import type { NodeName } from '#identity/names.ts';
+import type { HostPort } from '#io/host-port.ts';
 import { backoffMs } from '#io/timers.ts';
 import { handshakeGraceMs } from '#limits.ts';
 import { priorityName } from '#tls/handshake-queue.ts';
@@ -10,7 +11,7 @@ import { dialTls, handshakeFailureOf } from '#tls/secure-context.ts';
 import { peerDialOptions } from '#tls/tls-options.ts';
 import type { ConnectionKind } from './frame-kind.ts';
 import { dialTimeoutMs, redialFirstMs, redialMaxMs } from './limits.ts';
-import { type HostPort, resolveHostPort } from './peer-address.ts';
+import { resolveHostPort } from './peer-address.ts';
 import { type ConnectionOwner, PeerConnection } from './peer-connection.ts';
 
 export interface DialerOptions {

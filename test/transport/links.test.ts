@@ -5,9 +5,10 @@ import { test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { nodeNameFrom } from '#identity/names.ts';
+import { parseHostPort } from '#io/host-port.ts';
 import { createAuthority, issueNode } from '#test/tls/test-pki.ts';
 import { introductionAlpn, type PeerMaterial } from '#tls/tls-options.ts';
-import { parseHostPort, resolveHost } from '#transport/peer-address.ts';
+import { resolveHost } from '#transport/peer-address.ts';
 import type { Admission, PeerIdentity } from '#transport/transport.ts';
 import { dialAs } from './fake-peer.ts';
 import {

@@ -6,8 +6,8 @@ import { Option } from '@commander-js/extra-typings';
 import { loopbackHosts, parseHosts } from '#certs-tool/pki/host.ts';
 import { splitList } from '#command-line/parsers.ts';
 import { CodedError } from '#errors.ts';
+import { parseHostPort } from '#io/host-port.ts';
 import type { MemberRecord } from '#protocol/member.ts';
-import { parseHostPort } from '#transport/peer-address.ts';
 
 /** @throws CodedError `config_invalid` for an invalid host */
 const parseHostList = (list: string): readonly string[] => {

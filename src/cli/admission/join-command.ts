@@ -17,10 +17,11 @@ import { CodedError } from '#errors.ts';
 import { clusterIdFrom } from '#identity/names.ts';
 import { systemClock } from '#io/clock.ts';
 import { followLink, systemFiles } from '#io/file-system.ts';
+import type { HostPort } from '#io/host-port.ts';
 import { cryptoRandom } from '#io/random.ts';
 import { publicKeyPinOf } from '#tls/certificate.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
-import { type HostPort, resolveEachFamily } from '#transport/peer-address.ts';
+import { resolveEachFamily } from '#transport/peer-address.ts';
 import { fingerprintOf } from './confirmation.ts';
 import {
   completeJoiningDirectory,

@@ -12,7 +12,7 @@ import {
 import { CodedError } from '#errors.ts';
 import { allAddresses } from '#io/addresses.ts';
 import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
-import { parseHostPort } from '#transport/peer-address.ts';
+import { parseHostPort } from '#io/host-port.ts';
 
 /** Addresses of one node, and the hosts its certificates name. */
 export interface NodeAddresses {

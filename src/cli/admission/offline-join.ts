@@ -17,11 +17,11 @@ import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
 import { CodedError } from '#errors.ts';
 import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
 import { publicFileMode } from '#io/file-system.ts';
+import { parseHostPort } from '#io/host-port.ts';
 import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { publicKeyPinOf } from '#tls/certificate.ts';
 import type { ExpectedNode } from '#tls/material.ts';
-import { parseHostPort } from '#transport/peer-address.ts';
 import { fingerprintOf } from './confirmation.ts';
 import {
   completeJoiningDirectory,

@@ -5,11 +5,11 @@ import type { TLSSocket } from 'node:tls';
 import type { Discovery, Target } from '#cluster/discovery/discovery.ts';
 import { messageOf } from '#errors.ts';
 import type { ClusterId, NodeName } from '#identity/names.ts';
+import type { HostPort } from '#io/host-port.ts';
 import { type AuthenticatedNode, identifyPeer } from '#tls/peer-identity.ts';
 import { introductionAlpn, introductionDialOptions, type PeerMaterial } from '#tls/tls-options.ts';
 import { type ExchangeResult, exchangeFrames, readFrame } from '#transport/frame-exchange.ts';
 import { frameOf } from '#transport/frame-link.ts';
-import type { HostPort } from '#transport/peer-address.ts';
 import {
   decodeIntroduction,
   encodeIntroduction,

@@ -5,11 +5,11 @@ import { hash, X509Certificate } from 'node:crypto';
 import * as Type from 'typebox';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
+import { parseHostPort } from '#io/host-port.ts';
 import { matches, parseMessage } from '#json/schema.ts';
 import { hexDigits } from '#json/shapes.ts';
 import { keyPinOf } from '#tls/certificate.ts';
 import type { PeerMaterial } from '#tls/tls-options.ts';
-import { parseHostPort } from '#transport/peer-address.ts';
 
 const formatVersion = 1;
 /** A message takes a few hundred bytes per listed node. */

@@ -4,6 +4,7 @@
 import { X509Certificate } from 'node:crypto';
 import { joinOfferTimeoutMs, joinResponseBytesMax, joinTimeoutMs } from '#cluster/limits.ts';
 import { CodedError, isErrorCode } from '#errors.ts';
+import type { HostPort } from '#io/host-port.ts';
 import { certificateBlocksIn, decodePem, encodePem, keyPinOf } from '#tls/certificate.ts';
 import { priorityName } from '#tls/handshake-queue.ts';
 import { identifyJoinServer } from '#tls/peer-identity.ts';
@@ -11,7 +12,7 @@ import { joinDialOptions, joinFetchOptions } from '#tls/tls-options.ts';
 import { isPinnedAuthority } from '#tls/unverified-certificate.ts';
 import { exchangeFrames } from '#transport/frame-exchange.ts';
 import { frameOf } from '#transport/frame-link.ts';
-import { type HostPort, resolveEachFamily } from '#transport/peer-address.ts';
+import { resolveEachFamily } from '#transport/peer-address.ts';
 import { deriveGrantKey } from './grant-key.ts';
 import {
   bindingBytes,

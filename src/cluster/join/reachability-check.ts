@@ -7,8 +7,9 @@ import { createServer, connect as dial, type Socket } from 'node:net';
 import { probeBytes, reachabilityTimeoutMs } from '#cluster/limits.ts';
 import { CodedError } from '#errors.ts';
 import { bindHostOf } from '#io/addresses.ts';
+import type { HostPort } from '#io/host-port.ts';
 import { pauseTolerantTimeout } from '#io/timers.ts';
-import { type HostPort, resolveEachFamily } from '#transport/peer-address.ts';
+import { resolveEachFamily } from '#transport/peer-address.ts';
 
 /** When a join is repeated, every member may already be dialing with two connections. */
 const connectionsMax = 128;

@@ -7,7 +7,7 @@ import { CodedError } from '#errors.ts';
 import { type ClusterId, clusterIdFromBytes, isNodeName, type NodeName } from '#identity/names.ts';
 import { invariant } from '#invariant.ts';
 import { clockSkewMsMax } from '#io/clock.ts';
-import { parseHostPort } from '#transport/peer-address.ts';
+import { parseHostPort } from '#io/host-port.ts';
 
 export interface JoinToken {
   /** The only node name for which the token is valid. */

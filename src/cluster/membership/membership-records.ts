@@ -6,6 +6,7 @@ import { tokenTtlMsMax } from '#cluster/limits.ts';
 import type { ChangeOf } from '#cluster/peers/cluster-change.ts';
 import { CodedError } from '#errors.ts';
 import { clockSkewMsMax } from '#io/clock.ts';
+import { parseHostPort } from '#io/host-port.ts';
 import { deniedMax, grantsMax, tombstonesMax } from '#protocol/cluster-record-codec.ts';
 import {
   type ClusterRecord,
@@ -14,7 +15,6 @@ import {
   type GrantRecord,
   type MemberRecord,
 } from '#protocol/member.ts';
-import { parseHostPort } from '#transport/peer-address.ts';
 
 /**
  * Grants are kept this long after expiry, so that errors can distinguish them from unknown ones.

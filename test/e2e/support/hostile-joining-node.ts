@@ -15,12 +15,12 @@ import {
   joinProofDigest,
 } from '#cluster/join/join-messages.ts';
 import type { JoinToken } from '#cluster/join/token.ts';
+import { parseHostPort } from '#io/host-port.ts';
 import { newPrivateKey } from '#tls/build-certificate.ts';
 import { keyPinOf } from '#tls/certificate.ts';
 import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
 import { joinDialOptions } from '#tls/tls-options.ts';
 import { frameOf } from '#transport/frame-link.ts';
-import { parseHostPort } from '#transport/peer-address.ts';
 
 /** The attacker's key and self-signed certificate. */
 export interface HostileKey {

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { posix } from 'node:path';
 import { test } from 'node:test';
-import { forbiddenImports, layers, moduleRules, pureLayers } from './layer-table.ts';
 import { codeOf, type Import, importsOf, type SourceFile, sourceFiles } from './source-text.ts';
+import { forbiddenImports, layers, moduleRules, pureLayers } from './structure/layer-table.ts';
 
 /** A path as the table names it, without the `src/` prefix. */
 const tablePathOf = (path: string): string => path.replace(/^src\//, '');

@@ -1,10 +1,10 @@
-// The names of a holder's files, and shorthands for the file layer in src/io.
+// The names of a holder's files, and shorthands for the file layer in src/base/io.
 import { join } from 'node:path';
-import { readPublicText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { systemEffects } from '#io/effects.ts';
-import { createDirectories, systemErrorCode, systemFiles } from '#io/file-system.ts';
-import { type FileEffects, writeNewFile } from '#io/write-file-atomically.ts';
+import { CodedError } from '#base/errors.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { createDirectories, systemErrorCode, systemFiles } from '#base/io/file-system.ts';
+import { type FileEffects, writeNewFile } from '#base/io/write-file-atomically.ts';
+import { readPublicText } from '#config/data-directory/node-files.ts';
 import { type Holder, profiles } from './pki/holder.ts';
 
 /** The paths of `node.crt`, `https.crt` or `user.NAME.crt` and the related files. */

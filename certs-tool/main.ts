@@ -1,6 +1,6 @@
 // The entry point of `stockade-certs`.
-import { runProgram } from '#command-line/program.ts';
-import type { CodedError } from '#errors.ts';
+import { runProgram } from '#base/command-line/program.ts';
+import type { CodedError } from '#base/errors.ts';
 import { program } from './program.ts';
 
 const printErrorAsJson = ({ code, message, details }: CodedError): void => {

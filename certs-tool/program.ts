@@ -1,6 +1,6 @@
 // The commands of `stockade-certs`, in the order in which help shows them.
 import { Command } from '@commander-js/extra-typings';
-import { version } from '#version.ts';
+import { version } from '#base/version.ts';
 import { ca } from './commands/ca.ts';
 import { inspect, list } from './commands/inspect.ts';
 import { client, csr, https, node, sign } from './commands/issue.ts';

@@ -1,7 +1,8 @@
 // The job that a node starts when certificates are due. It is `stockade renew` without the members
 // that are down, which get their turn when they return.
+
+import { serveJob } from '#base/ipc/job.ts';
 import type { RenewalJob, RenewalService } from '#cluster/renewal/renewal-messages.ts';
-import { serveJob } from '#ipc/job.ts';
 import { ClusterRenewal, throwIfAny } from './ca/cluster-renewal.ts';
 import { AuthorityDirectory } from './ca/directory.ts';
 

@@ -15,7 +15,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
-import { root } from './find-node.mjs';
+import { root } from './launcher/find-node.mjs';
 
 /** @typedef {{ path: string, contents: Uint8Array }} OutputFile */
 

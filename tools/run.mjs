@@ -6,8 +6,8 @@
 import { spawnSync } from 'node:child_process';
 import { closeSync, existsSync, openSync, readFileSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
-import { findNode, root } from './find-node.mjs';
-import { runAsChild, runProgram, runtimeOptions } from './run-program.mjs';
+import { findNode, root } from './launcher/find-node.mjs';
+import { runAsChild, runProgram, runtimeOptions } from './launcher/run-program.mjs';
 
 /**
  * @param {string} lockFile

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
 // The package's `stockade-certs` command. Starts the program with the pinned Node.js.
-import { runProgram } from './run-program.mjs';
+import { runProgram } from './launcher/run-program.mjs';
 
 await runProgram('certs-tool/main.ts');

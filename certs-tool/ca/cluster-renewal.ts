@@ -1,6 +1,8 @@
 // The CA's side of renewal in a running cluster (docs/internals/formats/renewal.md). A member
 // supplies only its public keys: its name comes from the membership, its hosts from the CA.
 import { createPublicKey, sign } from 'node:crypto';
+import { CodedError, toCodedError } from '#base/errors.ts';
+import { nodeNameFrom } from '#base/identity/names.ts';
 import { altNamesOf, isP256, parseCertificate } from '#certs-tool/pki/parse.ts';
 import {
   authorityOfLeaf,
@@ -13,10 +15,8 @@ import {
   type Report,
   type Survey,
 } from '#cluster/renewal/renewal-messages.ts';
-import { CodedError, toCodedError } from '#errors.ts';
-import { nodeNameFrom } from '#identity/names.ts';
-import { type AuthorityKind, backdateMs, certificateBlocksIn } from '#tls/certificate.ts';
-import { dayMs } from '#tls/certificate-expiry.ts';
+import { type AuthorityKind, backdateMs, certificateBlocksIn } from '#security/tls/certificate.ts';
+import { dayMs } from '#security/tls/certificate-expiry.ts';
 import type { AuthorityDirectory } from './directory.ts';
 import { provenHosts } from './proven-hosts.ts';
 

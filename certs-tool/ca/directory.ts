@@ -4,6 +4,12 @@
 
 import { createPublicKey, type KeyObject, randomBytes, type X509Certificate } from 'node:crypto';
 import { join } from 'node:path';
+import { CodedError } from '#base/errors.ts';
+import { type ClusterId, clusterIdFrom, clusterIdFromBytes } from '#base/identity/names.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { publicFileMode, systemFiles } from '#base/io/file-system.ts';
+import { isProcessAlive } from '#base/io/proc.ts';
+import { replaceFiles, writeNewFile } from '#base/io/write-file-atomically.ts';
 import { ensureDirectory, exists, readText } from '#certs-tool/files.ts';
 import type { Validity } from '#certs-tool/pki/authority.ts';
 import {
@@ -14,21 +20,15 @@ import {
 import { formatHolder, type Holder, profiles } from '#certs-tool/pki/holder.ts';
 import { altNamesOf, parseCertificate, parseCertificates } from '#certs-tool/pki/parse.ts';
 import { isSealedKey, sealKey, unsealKey } from '#certs-tool/pki/sealed-key.ts';
-import { readPrivateText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { type ClusterId, clusterIdFrom, clusterIdFromBytes } from '#identity/names.ts';
-import { systemEffects } from '#io/effects.ts';
-import { publicFileMode, systemFiles } from '#io/file-system.ts';
-import { isProcessAlive } from '#io/proc.ts';
-import { replaceFiles, writeNewFile } from '#io/write-file-atomically.ts';
-import { newPrivateKey } from '#tls/build-certificate.ts';
+import { readPrivateText } from '#config/data-directory/node-files.ts';
+import { newPrivateKey } from '#security/tls/build-certificate.ts';
 import {
   type AuthorityKind,
   authorityKinds,
   builtInAuthorityOf,
   isIssuedBy,
   keyPinOf,
-} from '#tls/certificate.ts';
+} from '#security/tls/certificate.ts';
 import { type IssuedRecord, RecordFile, type RevokedRecord } from './inventory.ts';
 
 export interface AuthorityState {

@@ -2,10 +2,10 @@
 // authority directory (docs/internals/formats/authority-directory.md).
 
 import { join } from 'node:path';
-import { readPublicText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { openAppend, openFileOf, systemFiles } from '#io/file-system.ts';
-import type { AuthorityKind } from '#tls/certificate.ts';
+import { CodedError } from '#base/errors.ts';
+import { openAppend, openFileOf, systemFiles } from '#base/io/file-system.ts';
+import { readPublicText } from '#config/data-directory/node-files.ts';
+import type { AuthorityKind } from '#security/tls/certificate.ts';
 
 interface CertificateRecord {
   /** Lowercase hexadecimal. */

@@ -4,7 +4,7 @@
 import { loopbackHosts } from '#certs-tool/pki/host.ts';
 import { altNamesOf, parseCertificate } from '#certs-tool/pki/parse.ts';
 import { authorityOfLeaf, type LeafName, type Report } from '#cluster/renewal/renewal-messages.ts';
-import { keyPinOf } from '#tls/certificate.ts';
+import { keyPinOf } from '#security/tls/certificate.ts';
 import type { AuthorityDirectory } from './directory.ts';
 
 export interface ReportingMember {

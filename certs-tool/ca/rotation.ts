@@ -3,15 +3,15 @@
 // records the stage, and every step can be repeated, so an interrupted rotation simply continues.
 import { dirname, join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
+import { CodedError } from '#base/errors.ts';
+import { publicFileMode, systemFiles } from '#base/io/file-system.ts';
+import { replaceFiles } from '#base/io/write-file-atomically.ts';
 import { exists, readText } from '#certs-tool/files.ts';
 import { holderOf } from '#certs-tool/pki/holder.ts';
 import { parseCertificate } from '#certs-tool/pki/parse.ts';
 import type { Report, Survey } from '#cluster/renewal/renewal-messages.ts';
-import { CodedError } from '#errors.ts';
-import { publicFileMode, systemFiles } from '#io/file-system.ts';
-import { replaceFiles } from '#io/write-file-atomically.ts';
-import type { AuthorityKind } from '#tls/certificate.ts';
-import { certificateIdOf } from '#tls/deny-list.ts';
+import type { AuthorityKind } from '#security/tls/certificate.ts';
+import { certificateIdOf } from '#security/tls/deny-list.ts';
 import { type ClusterRenewal, namesIn, throwIfAny } from './cluster-renewal.ts';
 import type { AuthorityDirectory, AuthorityState } from './directory.ts';
 

@@ -1,9 +1,9 @@
 // `ca new` creates the CAs of a cluster.
 import { Command } from '@commander-js/extra-typings';
+import { clusterIdFrom } from '#base/identity/names.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { parseCertificate } from '#certs-tool/pki/parse.ts';
-import { clusterIdFrom } from '#identity/names.ts';
-import { authorityKinds } from '#tls/certificate.ts';
+import { authorityKinds } from '#security/tls/certificate.ts';
 import { kindOption, readPassphrase, signingCommand } from './options.ts';
 import { formatDate, formatFields, printReport } from './report.ts';
 

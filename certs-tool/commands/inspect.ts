@@ -2,6 +2,8 @@
 
 import { createPublicKey, type X509Certificate } from 'node:crypto';
 import { Command } from '@commander-js/extra-typings';
+import { CodedError } from '#base/errors.ts';
+import { formatTableLines } from '#base/text/table.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { readText } from '#certs-tool/files.ts';
 import { parseCsr } from '#certs-tool/pki/csr.ts';
@@ -13,9 +15,7 @@ import {
   parseCertificate,
   parsePrivateKey,
 } from '#certs-tool/pki/parse.ts';
-import { CodedError } from '#errors.ts';
-import { formatTableLines } from '#text/table.ts';
-import { keyPinOf, publicKeyPinOf, purpose } from '#tls/certificate.ts';
+import { keyPinOf, publicKeyPinOf, purpose } from '#security/tls/certificate.ts';
 import { authorityOption, jsonOption } from './options.ts';
 import { formatDate, formatFields, printReport } from './report.ts';
 

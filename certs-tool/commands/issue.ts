@@ -3,19 +3,19 @@
 import { createPublicKey, type KeyObject } from 'node:crypto';
 import { join } from 'node:path';
 import { Command, Option } from '@commander-js/extra-typings';
+import { CodedError } from '#base/errors.ts';
+import { clusterIdFrom, nodeNameFrom, userNameFrom } from '#base/identity/names.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { publicFileMode } from '#base/io/file-system.ts';
+import { writeNewFile } from '#base/io/write-file-atomically.ts';
 import type { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { ensureDirectory, exists, holderPaths, readText } from '#certs-tool/files.ts';
 import { createCsr, validateCsr } from '#certs-tool/pki/csr.ts';
 import { formatHolder, type Holder, parseHolder, profiles } from '#certs-tool/pki/holder.ts';
 import { parseHost } from '#certs-tool/pki/host.ts';
-import { readPrivateText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { clusterIdFrom, nodeNameFrom, userNameFrom } from '#identity/names.ts';
-import { systemEffects } from '#io/effects.ts';
-import { publicFileMode } from '#io/file-system.ts';
-import { writeNewFile } from '#io/write-file-atomically.ts';
-import { newPrivateKey } from '#tls/build-certificate.ts';
-import { publicKeyPinOf } from '#tls/certificate.ts';
+import { readPrivateText } from '#config/data-directory/node-files.ts';
+import { newPrivateKey } from '#security/tls/build-certificate.ts';
+import { publicKeyPinOf } from '#security/tls/certificate.ts';
 import { jsonOption, openAuthority, type SigningOptions, signingCommand } from './options.ts';
 import { formatFields, issuedReport, printReport, type Report } from './report.ts';
 

@@ -1,11 +1,11 @@
 // Options that several commands share.
 import { readFileSync } from 'node:fs';
 import { Command, Option } from '@commander-js/extra-typings';
+import { integerIn } from '#base/command-line/parsers.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
-import { integerIn } from '#command-line/parsers.ts';
-import { readPrivateText } from '#data-directory/node-files.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { authorityKinds } from '#tls/certificate.ts';
+import { readPrivateText } from '#config/data-directory/node-files.ts';
+import { authorityKinds } from '#security/tls/certificate.ts';
 
 export const jsonOption = new Option('--json', 'print results and errors as JSON');
 

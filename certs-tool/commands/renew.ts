@@ -5,15 +5,15 @@
 import { createPublicKey, type X509Certificate } from 'node:crypto';
 import { resolve } from 'node:path';
 import { Command, Option } from '@commander-js/extra-typings';
+import { CodedError } from '#base/errors.ts';
+import { followLink, publicFileMode, systemFiles } from '#base/io/file-system.ts';
+import { replaceFiles } from '#base/io/write-file-atomically.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import type { IssuedRecord } from '#certs-tool/ca/inventory.ts';
 import { entriesOf, exists, keyPathOf, readText } from '#certs-tool/files.ts';
 import { formatHolder, holderOf, parseHolder, profiles } from '#certs-tool/pki/holder.ts';
 import { altNamesOf, parseCertificate } from '#certs-tool/pki/parse.ts';
-import { CodedError } from '#errors.ts';
-import { followLink, publicFileMode, systemFiles } from '#io/file-system.ts';
-import { replaceFiles } from '#io/write-file-atomically.ts';
-import { newPrivateKey } from '#tls/build-certificate.ts';
+import { newPrivateKey } from '#security/tls/build-certificate.ts';
 import { authorityOption, jsonOption, openAuthority, signingCommand } from './options.ts';
 import { formatDate, formatFields, issuedReport, printReport } from './report.ts';
 

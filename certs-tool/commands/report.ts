@@ -1,6 +1,6 @@
 // Prints the result of a command, as text or as JSON.
 import { parseCertificate } from '#certs-tool/pki/parse.ts';
-import { keyPinOf } from '#tls/certificate.ts';
+import { keyPinOf } from '#security/tls/certificate.ts';
 
 /** `lines` go to standard output and `advice` to standard error. With --json, only `data` does. */
 export interface Report {

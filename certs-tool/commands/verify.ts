@@ -4,6 +4,10 @@
 import { createPrivateKey, type X509Certificate } from 'node:crypto';
 import { basename, dirname } from 'node:path';
 import { Command, Option } from '@commander-js/extra-typings';
+import { exitCodes } from '#base/command-line/exit-code.ts';
+import { durationIn } from '#base/command-line/parsers.ts';
+import { CodedError } from '#base/errors.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import {
   entriesOf,
   holderPaths,
@@ -19,14 +23,10 @@ import {
   parseCertificates,
 } from '#certs-tool/pki/parse.ts';
 import { isSealedKey } from '#certs-tool/pki/sealed-key.ts';
-import { exitCodes } from '#command-line/exit-code.ts';
-import { durationIn } from '#command-line/parsers.ts';
-import { readPrivateText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { leafRefusal, purpose } from '#tls/certificate.ts';
-import { dayMs } from '#tls/certificate-expiry.ts';
-import { checkIssuedMaterial } from '#tls/material.ts';
+import { readPrivateText } from '#config/data-directory/node-files.ts';
+import { leafRefusal, purpose } from '#security/tls/certificate.ts';
+import { dayMs } from '#security/tls/certificate-expiry.ts';
+import { checkIssuedMaterial } from '#security/tls/material.ts';
 import { jsonOption } from './options.ts';
 import { formatDate, printReport } from './report.ts';
 

@@ -8,11 +8,15 @@ import {
   type KeyObject,
   type X509Certificate,
 } from 'node:crypto';
-import { CodedError } from '#errors.ts';
-import type { ClusterId } from '#identity/names.ts';
-import { buildCertificate, type Name, newPrivateKey } from '#tls/build-certificate.ts';
-import { type AuthorityIdentity, backdateMs, builtInAuthorityOf } from '#tls/certificate.ts';
-import { dayMs } from '#tls/certificate-expiry.ts';
+import { CodedError } from '#base/errors.ts';
+import type { ClusterId } from '#base/identity/names.ts';
+import { buildCertificate, type Name, newPrivateKey } from '#security/tls/build-certificate.ts';
+import {
+  type AuthorityIdentity,
+  backdateMs,
+  builtInAuthorityOf,
+} from '#security/tls/certificate.ts';
+import { dayMs } from '#security/tls/certificate-expiry.ts';
 import { altNamesExtension, formatHolder, type Holder, profiles } from './holder.ts';
 import { parseHosts } from './host.ts';
 import { constraintExtensions, requirePermitted } from './name-constraints.ts';

@@ -4,8 +4,8 @@
 
 import { type KeyObject, verify, type X509Certificate } from 'node:crypto';
 import forge from 'node-forge';
-import { CodedError } from '#errors.ts';
-import type { ClusterId } from '#identity/names.ts';
+import { CodedError } from '#base/errors.ts';
+import type { ClusterId } from '#base/identity/names.ts';
 import {
   buildRequest,
   derOf,
@@ -13,8 +13,8 @@ import {
   fieldsOf,
   sequenceOf,
   withSignature,
-} from '#tls/build-certificate.ts';
-import { leafRefusal, parseCertificateDer } from '#tls/certificate.ts';
+} from '#security/tls/build-certificate.ts';
+import { leafRefusal, parseCertificateDer } from '#security/tls/certificate.ts';
 import { altNamesExtension, type Holder, holderUri } from './holder.ts';
 import { parseHost } from './host.ts';
 import { altNamesOf, commonNameOf, escapeUntrusted, isP256, parsePrivateKey } from './parse.ts';

@@ -3,17 +3,17 @@
 
 import type { X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
-import { CodedError } from '#errors.ts';
-import { certificateUriOf, identityFromUri } from '#identity/certificate-uri.ts';
+import { CodedError } from '#base/errors.ts';
+import { certificateUriOf, identityFromUri } from '#base/identity/certificate-uri.ts';
 import {
   type ClusterId,
   type NodeName,
   nodeNameFrom,
   type UserName,
   userNameFrom,
-} from '#identity/names.ts';
-import type { CertificateExtension } from '#tls/build-certificate.ts';
-import { purpose } from '#tls/certificate.ts';
+} from '#base/identity/names.ts';
+import type { CertificateExtension } from '#security/tls/build-certificate.ts';
+import { purpose } from '#security/tls/certificate.ts';
 import { parseHost } from './host.ts';
 import { altNamesOf } from './parse.ts';
 

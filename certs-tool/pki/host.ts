@@ -2,7 +2,7 @@
 // and names that could be mistaken for IP addresses are rejected.
 
 import { isIP, isIPv6 } from 'node:net';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 
 const hostsMax = 64;
 

@@ -3,8 +3,8 @@
 
 import { isIP } from 'node:net';
 import forge from 'node-forge';
-import { CodedError } from '#errors.ts';
-import { type CertificateExtension, sequenceOf } from '#tls/build-certificate.ts';
+import { CodedError } from '#base/errors.ts';
+import { type CertificateExtension, sequenceOf } from '#security/tls/build-certificate.ts';
 import { parseHosts } from './host.ts';
 
 const { asn1, util } = forge;

@@ -1,7 +1,7 @@
 // Reads certificates and keys, which may be untrusted, with node:crypto.
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
-import { CodedError } from '#errors.ts';
-import { certificateBlocksIn } from '#tls/certificate.ts';
+import { CodedError } from '#base/errors.ts';
+import { certificateBlocksIn } from '#security/tls/certificate.ts';
 import { normalizeAddress } from './host.ts';
 
 /** Parses the first certificate in a PEM text. @throws CodedError `certificate_invalid` */

@@ -8,8 +8,8 @@ import {
   randomBytes,
   scryptSync,
 } from 'node:crypto';
-import { CodedError } from '#errors.ts';
-import { encodePem } from '#tls/certificate.ts';
+import { CodedError } from '#base/errors.ts';
+import { encodePem } from '#security/tls/certificate.ts';
 
 const label = 'STOCKADE SEALED KEY';
 const version = 1;

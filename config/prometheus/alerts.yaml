@@ -238,7 +238,7 @@ groups:
         annotations:
           summary: The change stream of {{ $labels.instance }} has a gap
           action: "Run `journalctl -u stockade` on that node to see the reason. Its consumers receive a `GAP` and must read the tables again. See docs/guides/change-capture.md."
-      # Generated from src/telemetry/alarm-table.ts by `npm run generate`. Do not edit.
+      # Generated from src/base/telemetry/alarm-table.ts by `npm run generate`. Do not edit.
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="apply_stalled"} == 1
         for: 1m

@@ -1,7 +1,7 @@
 // What the backup process may send to its parent, which also compares the size with the chunks.
-import type { ChildChecks } from '#ipc/child-channel.ts';
-import { bytes, orUndefined, shapeOf } from '#json/message-shape.ts';
-import { count } from '#json/shapes.ts';
+import type { ChildChecks } from '#base/ipc/child-channel.ts';
+import { bytes, orUndefined, shapeOf } from '#base/json/message-shape.ts';
+import { count } from '#base/json/shapes.ts';
 import type { BackupService } from './backup-main.ts';
 
 export const backupChecks: ChildChecks<BackupService> = {

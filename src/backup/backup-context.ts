@@ -1,8 +1,8 @@
 // What the archiver, the watch of the store, and the schedules of backups and drills share.
-import type { NodeEffects } from '#io/effects.ts';
+import type { NodeEffects } from '#base/io/effects.ts';
+import type { Alarms } from '#base/telemetry/alarms.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
 import type { LeaderTasks } from '#replication/leader-tasks.ts';
-import type { Alarms } from '#telemetry/alarms.ts';
-import type { Logger } from '#telemetry/logger.ts';
 import type { ArchiveIdentity } from './lineage/records.ts';
 import type { StoreSettings } from './store/backup-store.ts';
 

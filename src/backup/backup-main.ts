@@ -1,13 +1,13 @@
 // The process that makes one backup and streams it. When its IPC channel closes, it removes its
 // files and exits.
 
+import { systemEffects } from '#base/io/effects.ts';
+import { readChunks } from '#base/io/large-file.ts';
+import { lowerPriority } from '#base/io/proc.ts';
+import { serveJob } from '#base/ipc/job.ts';
 import { gzipChunks } from '#db/backup/compression.ts';
 import { createBackup } from '#db/backup/create-backup.ts';
 import { createDump, type SqlDump } from '#db/backup/create-dump.ts';
-import { systemEffects } from '#io/effects.ts';
-import { readChunks } from '#io/large-file.ts';
-import { lowerPriority } from '#io/proc.ts';
-import { serveJob } from '#ipc/job.ts';
 
 /** The data directory to back up, and the options. */
 export interface BackupRequest {

@@ -1,11 +1,11 @@
 // Starts the backup process and streams its output. Any failure makes the iteration throw, so a
 // truncated backup never looks complete.
 
-import { rightsOf } from '#confinement/rights.ts';
+import { rightsOf } from '#base/confinement/rights.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { removeAll } from '#base/io/file-system.ts';
+import { type Job, startJob, toJobError } from '#base/ipc/job.ts';
 import { newBackupPath } from '#db/backup/backup-path.ts';
-import { systemEffects } from '#io/effects.ts';
-import { removeAll } from '#io/file-system.ts';
-import { type Job, startJob, toJobError } from '#ipc/job.ts';
 import { backupChecks } from './backup-checks.ts';
 import type { BackupRequest, BackupService } from './backup-main.ts';
 

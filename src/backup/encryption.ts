@@ -1,6 +1,6 @@
 // Encrypts and decrypts backups in the age format (https://age-encryption.org/v1). The library is
 // loaded on first use, so processes that handle no encrypted backup do not pay for it.
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 
 /**
  * Encrypts a stream so that any one of the recipients (`age1...`) can decrypt it.

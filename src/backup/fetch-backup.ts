@@ -5,12 +5,12 @@ import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
 import type { SqliteJob } from '#backup/sqlite/sqlite-job.ts';
 import type { Manifest } from '#backup/store/object-names.ts';
+import { CodedError } from '#base/errors.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
+import { countBulk } from '#base/io/garbage-collector.ts';
 import type { FileContent } from '#db/backup/backup-state.ts';
 import { gunzipChunks, isGzip } from '#db/backup/compression.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
-import { CodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import { countBulk } from '#io/garbage-collector.ts';
 import { decrypt } from './encryption.ts';
 
 /** Free disk space is checked at this interval, since the final size may be unknown. */

@@ -1,7 +1,7 @@
 // Detects a database file that is incomplete without its WAL or rollback journal, as when its
 // application is running or has crashed. Such a file looks valid by itself.
-import { CodedError } from '#errors.ts';
-import { firstByteOfSidecar } from '#io/file-streams.ts';
+import { CodedError } from '#base/errors.ts';
+import { firstByteOfSidecar } from '#base/io/file-streams.ts';
 
 /** @throws CodedError `backup_invalid` if an active WAL or journal exists next to `path` */
 export const requireCompleteFile = async (path: string): Promise<void> => {

@@ -10,10 +10,11 @@
 // - A store has no locks, so a second writer is detected, not prevented: a copy of a node (forks/),
 //   or another cluster (lineage/). Nothing expires then, and no restore guesses (restore/).
 // - Only child processes reach the store, and only confined ones open a database (sqlite/).
+
+import type { NodeEffects } from '#base/io/effects.ts';
+import type { FileReader } from '#base/io/file-system.ts';
 import type { NodeConfig } from '#config/config.ts';
-import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
-import type { NodeEffects } from '#io/effects.ts';
-import type { FileReader } from '#io/file-system.ts';
+import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
 import type { ArchiveOrigin } from '#protocol/member.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';

@@ -5,10 +5,9 @@
 import { createHash } from 'node:crypto';
 import { hostname } from 'node:os';
 import { basename, dirname, join } from 'node:path';
-import { hideFromGit } from '#certs-tool/files.ts';
-import { exitUnlessHandled } from '#command-line/default-signals.ts';
-import { report } from '#command-line/process-io.ts';
-import { CodedError } from '#errors.ts';
+import { exitUnlessHandled } from '#base/command-line/default-signals.ts';
+import { report } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
 import {
   createDirectories,
   type FileSystem,
@@ -17,9 +16,10 @@ import {
   removeAll,
   syncDirectoryTree,
   systemErrorCode,
-} from '#io/file-system.ts';
-import { isProcessAlive, readProcFile, statFieldsOf } from '#io/proc.ts';
-import { type FileEffects, writeNewFile } from '#io/write-file-atomically.ts';
+} from '#base/io/file-system.ts';
+import { isProcessAlive, readProcFile, statFieldsOf } from '#base/io/proc.ts';
+import { type FileEffects, writeNewFile } from '#base/io/write-file-atomically.ts';
+import { hideFromGit } from '#certs-tool/files.ts';
 
 /** Writes a new file. The default mode is 0600. */
 export type WriteText = (path: string, text: string, mode?: number) => void;

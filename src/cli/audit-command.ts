@@ -2,12 +2,12 @@
 
 import { join, resolve } from 'node:path';
 import { Command, InvalidArgumentError } from '@commander-js/extra-typings';
-import { auditFiles, changedFiles, firstSequenceOf } from '#audit/audit-writer.ts';
-import { type ChainHead, verifyAudit } from '#audit/chain.ts';
+import { inform } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import { resolveDataDirectory } from '#cli/cluster/node-directory.ts';
-import { inform } from '#command-line/process-io.ts';
-import { CodedError } from '#errors.ts';
-import { systemFiles } from '#io/file-system.ts';
+import { auditFiles, changedFiles, firstSequenceOf } from '#security/audit/audit-writer.ts';
+import { type ChainHead, verifyAudit } from '#security/audit/chain.ts';
 import type { Target } from './cluster/node-directory.ts';
 import { readTargetConfig } from './node-config.ts';
 import { jsonOption } from './options.ts';

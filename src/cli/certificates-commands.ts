@@ -2,6 +2,11 @@
 
 import { dirname, resolve } from 'node:path';
 import { Option } from '@commander-js/extra-typings';
+import { durationIn } from '#base/command-line/parsers.ts';
+import { print } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import { publicFileMode, systemFiles } from '#base/io/file-system.ts';
+import { replaceFiles } from '#base/io/write-file-atomically.ts';
 import { ClusterRenewal, namesIn, throwIfAny } from '#certs-tool/ca/cluster-renewal.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import {
@@ -14,13 +19,8 @@ import { loopbackHosts } from '#certs-tool/pki/host.ts';
 import { parseCertificates } from '#certs-tool/pki/parse.ts';
 import { caPathOf } from '#cluster/renewal/own-certificates.ts';
 import type { RenewalService } from '#cluster/renewal/renewal-messages.ts';
-import { durationIn } from '#command-line/parsers.ts';
-import { print } from '#command-line/process-io.ts';
-import { readDirectoryIdentity, readPublicText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { publicFileMode, systemFiles } from '#io/file-system.ts';
-import { replaceFiles } from '#io/write-file-atomically.ts';
-import { builtInAuthorityOf } from '#tls/certificate.ts';
+import { readDirectoryIdentity, readPublicText } from '#config/data-directory/node-files.ts';
+import { builtInAuthorityOf } from '#security/tls/certificate.ts';
 import { findAdmissionPaths } from './admission/admit-command.ts';
 import { hostsOption } from './admission/certified-hosts.ts';
 import { withLocalNode } from './cluster/admin-client.ts';

@@ -1,7 +1,7 @@
 // All commands of `stockade`, and the groups in which help shows them.
 
 import { Command, type CommandUnknownOpts } from '@commander-js/extra-typings';
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { admitCommand } from './admission/admit-command.ts';
 import { initCommand } from './admission/init-command.ts';
 import { joinCommand } from './admission/join-command.ts';

@@ -1,7 +1,7 @@
 // Asks the operator a question on the terminal.
 
 import { createInterface } from 'node:readline/promises';
-import { unescaped } from '#command-line/escaped-output.ts';
+import { unescaped } from '#base/command-line/escaped-output.ts';
 
 /** Whether the operator enters "yes". The end of the input counts as "no". */
 export const confirm = async (question: string): Promise<boolean> => {

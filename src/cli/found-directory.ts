@@ -2,10 +2,10 @@
 // with a repository or an archive. So it must be private. An archive can set that mode too, so the
 // directory also may not lead the command to code or secrets: see `readTargetConfig`.
 import { dirname, resolve, sep } from 'node:path';
+import { CodedError } from '#base/errors.ts';
+import { followLink, resolveLinks, systemFiles } from '#base/io/file-system.ts';
+import { requirePrivate } from '#base/io/private-path.ts';
 import { targetVariable } from '#config/process-environment.ts';
-import { CodedError } from '#errors.ts';
-import { followLink, resolveLinks, systemFiles } from '#io/file-system.ts';
-import { requirePrivate } from '#io/private-path.ts';
 
 /** @param fact completes the sentence "The directory ..." */
 export const untrustedDirectory = (directory: string, fact: string): CodedError =>

@@ -2,14 +2,14 @@
 // cluster.
 
 import { resolve } from 'node:path';
+import { inform } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import { withClient } from '#cli/client/api-client.ts';
 import { type ConnectionOptions, clientCommand } from '#cli/client/connection-options.ts';
 import { loadFile } from '#cli/client/transfer.ts';
 import { authFileOption } from '#cli/users/auth-file-edit.ts';
 import { importUsersFrom } from '#cli/users/import-command.ts';
-import { inform } from '#command-line/process-io.ts';
-import { CodedError } from '#errors.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { isUrl } from './target.ts';
 
 const importDatabase = async (

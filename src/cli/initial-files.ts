@@ -1,7 +1,8 @@
 // Generates the initial node.yaml and auth file for `up`, `init` and `join`.
-import { hashPassword } from '#auth/hash-password.ts';
-import { userNameFrom } from '#identity/names.ts';
-import type { Random } from '#io/random.ts';
+
+import { userNameFrom } from '#base/identity/names.ts';
+import type { Random } from '#base/io/random.ts';
+import { hashPassword } from '#security/auth/hash-password.ts';
 
 /** The variable parts of node.yaml. Addresses are host:port. */
 export interface NodeConfigValues {

@@ -1,10 +1,10 @@
 // The entry point of `stockade`. The commands are imported after the version check, because an old
 // Node.js might fail to parse them.
 import { Command, type CommandUnknownOpts } from '@commander-js/extra-typings';
-import { exitCodes } from '#command-line/exit-code.ts';
-import { runProgram } from '#command-line/program.ts';
-import { useConfinement } from '#confinement/support.ts';
-import { version } from '#version.ts';
+import { exitCodes } from '#base/command-line/exit-code.ts';
+import { runProgram } from '#base/command-line/program.ts';
+import { useConfinement } from '#base/confinement/support.ts';
+import { version } from '#base/version.ts';
 
 // Only a node's setting turns it off again.
 useConfinement(true);

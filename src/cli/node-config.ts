@@ -3,11 +3,11 @@
 import { dirname, resolve } from 'node:path';
 import { type CommandUnknownOpts, Option } from '@commander-js/extra-typings';
 import { readStoreFile } from '#backup/store/open-store.ts';
+import { followLink, systemFiles } from '#base/io/file-system.ts';
 import { fileValues, type NodeConfig, parseConfig } from '#config/config.ts';
+import { readPublicText } from '#config/data-directory/node-files.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import { environmentNameOf, settings } from '#config/settings.ts';
-import { readPublicText } from '#data-directory/node-files.ts';
-import { followLink, systemFiles } from '#io/file-system.ts';
 import { configFileOf, type Target } from './cluster/node-directory.ts';
 import { requireInside, requirePrivateDirectory, untrustedDirectory } from './found-directory.ts';
 

@@ -1,8 +1,8 @@
 // Options and argument parsers that several commands share.
 import { Option } from '@commander-js/extra-typings';
-import { integerIn } from '#command-line/parsers.ts';
-import { CodedError } from '#errors.ts';
-import { type NodeName, nodeNameFrom } from '#identity/names.ts';
+import { integerIn } from '#base/command-line/parsers.ts';
+import { CodedError } from '#base/errors.ts';
+import { type NodeName, nodeNameFrom } from '#base/identity/names.ts';
 
 export const jsonOption = new Option('--json', 'print JSON');
 

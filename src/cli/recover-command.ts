@@ -2,16 +2,17 @@
 // unless --apply is given.
 
 import { Option } from '@commander-js/extra-typings';
+import { exitCodes } from '#base/command-line/exit-code.ts';
+import { integerIn, splitList } from '#base/command-line/parsers.ts';
+import { print } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { formatTable } from '#base/text/table.ts';
 import { compareWithStore } from '#cli/backups/compare-store.ts';
 import { storeOption } from '#cli/backups/store-options.ts';
-import { exitCodes } from '#command-line/exit-code.ts';
-import { integerIn, splitList } from '#command-line/parsers.ts';
-import { print } from '#command-line/process-io.ts';
-import { epochOf } from '#data-directory/epoch.ts';
-import { hasSegments } from '#data-directory/lost-log.ts';
-import { readDirectoryIdentity } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { systemEffects } from '#io/effects.ts';
+import { epochOf } from '#config/data-directory/epoch.ts';
+import { hasSegments } from '#config/data-directory/lost-log.ts';
+import { readDirectoryIdentity } from '#config/data-directory/node-files.ts';
 import { inspectDatabase } from '#server/recovery/inspect-database.ts';
 import { neutralize, planNeutralize } from '#server/recovery/neutralize.ts';
 import {
@@ -22,7 +23,6 @@ import {
 } from '#server/recovery/new-epoch.ts';
 import { finishRewrite } from '#server/recovery/rewrite-log.ts';
 import { openStoppedNode, type StoppedNode } from '#server/recovery/stopped-node.ts';
-import { formatTable } from '#text/table.ts';
 import type { Target } from './cluster/node-directory.ts';
 import { dataDirectoriesOf, findTarget, type TargetOptions, targetCommand } from './target.ts';
 

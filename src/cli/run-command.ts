@@ -1,11 +1,11 @@
 // `stockade run`: one node in the foreground, for systemd, containers and `stockade up`.
 
 import { Option } from '@commander-js/extra-typings';
-import { integerIn } from '#command-line/parsers.ts';
+import { integerIn } from '#base/command-line/parsers.ts';
+import { systemClock } from '#base/io/clock.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { pollUntil } from '#base/io/timers.ts';
 import { processEnvironment } from '#config/process-environment.ts';
-import { systemClock } from '#io/clock.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { pollUntil } from '#io/timers.ts';
 import { requireSafeEnvironment } from '#server/environment.ts';
 import { enlargeThreadPool } from '#server/thread-pool.ts';
 import { configFileOf } from './cluster/node-directory.ts';

@@ -1,18 +1,18 @@
 // Starts a node, notifies systemd and handles signals.
 
-import { exitCodes } from '#command-line/exit-code.ts';
+import { exitCodes } from '#base/command-line/exit-code.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { collectRegularly, disablePretenuring, setHeapGrowth } from '#base/io/garbage-collector.ts';
+import { reportChildOutput } from '#base/ipc/child-output.ts';
+import { disableCoreDumps, exitNow } from '#base/ipc/lifecycle.ts';
+import { logOutput, relayLogLine } from '#base/telemetry/child-log.ts';
+import { LogSink } from '#base/telemetry/log-sink.ts';
+import { createLogger } from '#base/telemetry/logger.ts';
 import { formatAddress, type NodeConfig, unknownVariables } from '#config/config.ts';
 import { processEnvironment } from '#config/process-environment.ts';
-import { systemEffects } from '#io/effects.ts';
-import { collectRegularly, disablePretenuring, setHeapGrowth } from '#io/garbage-collector.ts';
-import { reportChildOutput } from '#ipc/child-output.ts';
-import { disableCoreDumps, exitNow } from '#ipc/lifecycle.ts';
 import { apiServerTitle } from '#server/api/api-servers.ts';
 import { checkRuntime } from '#server/runtime-version.ts';
 import { type StopMode, startServer } from '#server/server.ts';
-import { logOutput, relayLogLine } from '#telemetry/child-log.ts';
-import { LogSink } from '#telemetry/log-sink.ts';
-import { createLogger } from '#telemetry/logger.ts';
 import { type Notification, notifySystemd, startWatchdog } from './systemd.ts';
 
 /** Runs a node until it is asked to stop. */

@@ -5,9 +5,9 @@
 
 import { basename, dirname, join, resolve } from 'node:path';
 import { Command, type CommandUnknownOpts, Option } from '@commander-js/extra-typings';
+import { CodedError } from '#base/errors.ts';
+import { followLink, systemErrorCode, systemFiles } from '#base/io/file-system.ts';
 import { processEnvironment, targetVariable } from '#config/process-environment.ts';
-import { CodedError } from '#errors.ts';
-import { followLink, systemErrorCode, systemFiles } from '#io/file-system.ts';
 import { type AdminClient, chooseLocalNode, withLocalNode } from './cluster/admin-client.ts';
 import { nodeDirectory, resolveDataDirectory, type Target } from './cluster/node-directory.ts';
 import { requirePrivateDirectory } from './found-directory.ts';

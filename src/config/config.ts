@@ -2,12 +2,12 @@
 // an error that suggests the closest known key.
 
 import { dirname, join, resolve } from 'node:path';
+import { CodedError } from '#base/errors.ts';
+import { followLink } from '#base/io/file-system.ts';
+import { parseYaml } from '#base/io/yaml-text.ts';
+import { describeSchema, matches } from '#base/json/schema.ts';
+import { expandSize } from '#base/text/size.ts';
 import { settingsIn } from '#db/storage/cluster-settings.ts';
-import { CodedError } from '#errors.ts';
-import { followLink } from '#io/file-system.ts';
-import { parseYaml } from '#io/yaml-text.ts';
-import { describeSchema, matches } from '#json/schema.ts';
-import { expandSize } from '#text/size.ts';
 import { refuseConflicts } from './conflicts.ts';
 import { withMemoryBudget } from './node-memory.ts';
 import { type Address, nextPort, requireDistinctAddresses } from './own-addresses.ts';

@@ -1,5 +1,5 @@
 // Rules that involve several settings.
-import { isLoopback, isLoopbackAddress } from '#identity/loopback.ts';
+import { isLoopback, isLoopbackAddress } from '#base/identity/loopback.ts';
 import { isWildcardAddress } from './own-addresses.ts';
 import { configError } from './setting.ts';
 import type { Settings } from './settings.ts';

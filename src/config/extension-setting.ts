@@ -1,9 +1,9 @@
 // The setting `db.extensions`: a list of mappings in the file, and JSON in a flag or a variable.
 import { resolve } from 'node:path';
 import * as Type from 'typebox';
-import type { Extension } from '#io/extension-list.ts';
-import { parseJsonFile } from '#json/schema.ts';
-import { foldCase } from '#sql/names.ts';
+import type { Extension } from '#base/io/extension-list.ts';
+import { parseJsonFile } from '#base/json/schema.ts';
+import { foldCase } from '#db/sql/names.ts';
 import { configError, Setting } from './setting.ts';
 
 const names = (description: string) =>

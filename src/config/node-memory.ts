@@ -1,8 +1,8 @@
 // A node's memory budget, and the limits that follow from it. server/resources/memory-watch.ts
 // enforces it.
 
-import { containerBytes, machineBytes } from '#io/machine-memory.ts';
-import { accountBytesMax, readerProcessesMax } from '#limits.ts';
+import { containerBytes, machineBytes } from '#base/io/machine-memory.ts';
+import { accountBytesMax, readerProcessesMax } from '#base/limits.ts';
 import { configError } from './setting.ts';
 import type { Settings } from './settings.ts';
 

@@ -1,6 +1,6 @@
 // A node's own addresses. That they do not overlap is checked when the configuration is loaded, and
 // before a join token is spent.
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 
 export interface Address {
   readonly host: string;

@@ -2,8 +2,8 @@
 // function that converts this value for the program.
 import { resolve } from 'node:path';
 import * as Type from 'typebox';
-import { CodedError } from '#errors.ts';
-import { parseDurationMs } from '#text/duration.ts';
+import { CodedError } from '#base/errors.ts';
+import { parseDurationMs } from '#base/text/duration.ts';
 import { type Address, parseAddress } from './own-addresses.ts';
 
 export interface SettingContext {

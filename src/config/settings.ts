@@ -4,14 +4,12 @@
 // the cluster.
 
 import { isIPv6 } from 'node:net';
-import { type Permission, permissionNames } from '#auth/principal.ts';
-import { confinementModes } from '#confinement/rights.ts';
-import { retentionBytesDefault, retentionBytesMin } from '#db/changes/limits.ts';
-import { userFields } from '#identity/certificate-uri.ts';
-import { isNodeName, type NodeName } from '#identity/names.ts';
-import { parseAddressRange } from '#io/addresses.ts';
-import { parseHostPort } from '#io/host-port.ts';
-import { parseTimeMs, timeFormat } from '#io/time-text.ts';
+import { confinementModes } from '#base/confinement/rights.ts';
+import { userFields } from '#base/identity/certificate-uri.ts';
+import { isNodeName, type NodeName } from '#base/identity/names.ts';
+import { parseAddressRange } from '#base/io/addresses.ts';
+import { parseHostPort } from '#base/io/host-port.ts';
+import { parseTimeMs, timeFormat } from '#base/io/time-text.ts';
 import {
   bodyBytesMax,
   chainBytesMax,
@@ -23,7 +21,9 @@ import {
   snapshotUsersMax,
   statementDeadlineMs,
   transactionTotalMs,
-} from '#limits.ts';
+} from '#base/limits.ts';
+import { retentionBytesDefault, retentionBytesMin } from '#db/changes/limits.ts';
+import { type Permission, permissionNames } from '#security/auth/principal.ts';
 import { extensionList } from './extension-setting.ts';
 import {
   address,

@@ -3,15 +3,15 @@
 
 import { once } from 'node:events';
 import type { Server, ServerOptions } from 'node:https';
-import type { AuthReload } from '#auth/auth-file.ts';
+import { systemClock } from '#base/io/clock.ts';
+import { pollUntil } from '#base/io/timers.ts';
+import { connectionsMax, connectionsUnauthenticatedMax } from '#base/limits.ts';
+import type { Sample } from '#base/telemetry/exposition.ts';
+import type { StatementStatistics } from '#base/telemetry/statement-statistics.ts';
 import type { QueueSettings } from '#config/settings.ts';
-import { systemClock } from '#io/clock.ts';
-import { pollUntil } from '#io/timers.ts';
-import { connectionsMax, connectionsUnauthenticatedMax } from '#limits.ts';
-import type { Sample } from '#telemetry/exposition.ts';
-import type { StatementStatistics } from '#telemetry/statement-statistics.ts';
-import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
-import type { HandshakeFailureCode } from '#tls/secure-context.ts';
+import type { AuthReload } from '#security/auth/auth-file.ts';
+import type { CertificateExpiry } from '#security/tls/certificate-expiry.ts';
+import type { HandshakeFailureCode } from '#security/tls/secure-context.ts';
 import { type AppOptions, startApp } from './app.ts';
 import type { Backend, RunningQuery } from './backend.ts';
 import { type ClientCertificateOptions, ClientCertificates } from './client-certificates.ts';

@@ -1,9 +1,9 @@
 // Builds the fastify application. A request passes its checks in the order given here.
 
 import fastify, { type FastifyInstance, type FastifyRequest, type RouteOptions } from 'fastify';
-import { CodedError } from '#errors.ts';
-import { invariant } from '#invariant.ts';
-import { andThen, callBack } from '#io/awaitable.ts';
+import { CodedError } from '#base/errors.ts';
+import { invariant } from '#base/invariant.ts';
+import { andThen, callBack } from '#base/io/awaitable.ts';
 import { registerWebSockets } from './connections/bounded-socket.ts';
 import { RequestQueue } from './connections/request-queue.ts';
 import { hranaRoutes } from './hrana/routes.ts';

@@ -1,12 +1,11 @@
 // What the API server needs from the rest of the node; server/api implements it.
 
-import type { AuditEvent } from '#audit/audit-event.ts';
-import type { UserEntry } from '#auth/auth-file-schema.ts';
-import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import type { BackupRequest } from '#backup/backup-main.ts';
+import type { ClusterOverview } from '#base/json/cluster-overview.ts';
+import type { Message } from '#base/json/message-shape.ts';
+import type { Sample } from '#base/telemetry/exposition.ts';
+import type { StatementTotals } from '#base/telemetry/statement-statistics.ts';
 import type { runningQuerySchema } from '#http/service/query-schema.ts';
-import type { ClusterOverview } from '#json/cluster-overview.ts';
-import type { Message } from '#json/message-shape.ts';
 import type { AuthorizeReply, AuthorizeRequest, SeenSchema } from '#protocol/authorization.ts';
 import type {
   BackendRefusal,
@@ -23,10 +22,11 @@ import type { ForwardReply, ForwardRequest, Holder } from '#protocol/forward.ts'
 import type { MemberRecord } from '#protocol/member.ts';
 import type { StatementCost } from '#protocol/statement-cost.ts';
 import type { WriteReply } from '#protocol/write-request.ts';
+import type { TransactionReply, TransactionStep } from '#replication/transactions/transactions.ts';
 import type { SubmittedWrite } from '#replication/write-path.ts';
-import type { Sample } from '#telemetry/exposition.ts';
-import type { StatementTotals } from '#telemetry/statement-statistics.ts';
-import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';
+import type { AuditEvent } from '#security/audit/audit-event.ts';
+import type { UserEntry } from '#security/auth/auth-file-schema.ts';
+import type { UsersReply } from '#security/auth/auth-file-watcher.ts';
 
 /** The API server's interface to its node. An expected failure is a `BackendRefusal`. */
 export interface Backend {
@@ -62,7 +62,7 @@ export interface Backend {
   closeSnapshot(snapshot: string): void;
   /** Reads captured changes. Fails with `changes_off` if capture is disabled. */
   changes(request: ReaderJob & ChangesRange): Promise<ChangesPage | BackendRefusal>;
-  /** The history of those changes; see cdc/history.ts. @throws CodedError `not_ready` */
+  /** The history of those changes; see cluster/cdc/history.ts. @throws CodedError `not_ready` */
   changesHistory(): Promise<string>;
   /**
    * Sends a request to the holder of its `transactionId` if there is one, or to the leader. Fails

@@ -2,7 +2,7 @@
 // its CA and the deny list are checked on every request.
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
-import type { CertificateId } from '#tls/deny-list.ts';
+import type { CertificateId } from '#security/tls/deny-list.ts';
 import type { ConnectionTable } from './connections/connection-table.ts';
 
 interface ValidCertificate extends CertificateId {

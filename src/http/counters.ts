@@ -1,9 +1,9 @@
 // Request metrics of an API server. All labels come from fixed sets, so that clients cannot create
 // new series.
 
-import type { ErrorCode } from '#errors.ts';
-import type { Sample } from '#telemetry/exposition.ts';
-import { Histogram } from '#telemetry/histogram.ts';
+import type { ErrorCode } from '#base/errors.ts';
+import type { Sample } from '#base/telemetry/exposition.ts';
+import { Histogram } from '#base/telemetry/histogram.ts';
 
 /**
  * Why a connection was closed: a failed TLS handshake, an unacceptable certificate, a bad PROXY

@@ -1,6 +1,6 @@
 // Error responses: the mapping from error codes to HTTP statuses, and the JSON body.
-import { type Applied, CodedError, type ErrorCode } from '#errors.ts';
-import { unreachable } from '#invariant.ts';
+import { type Applied, CodedError, type ErrorCode } from '#base/errors.ts';
+import { unreachable } from '#base/invariant.ts';
 import { retryAfterSeconds } from './limits.ts';
 
 /** An error as it is sent to a client. */

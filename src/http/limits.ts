@@ -1,4 +1,4 @@
-// Fixed limits of the API server. Those shared with other processes are in src/limits.ts.
+// Fixed limits of the API server. Those shared with other processes are in src/base/limits.ts.
 
 /** Parameters in one query string. Real requests have at most about ten. */
 export const queryKeysMax = 64;

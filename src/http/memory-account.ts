@@ -3,8 +3,8 @@
 // way. The last eighth is kept for users who hold little else, so that no user stops the others.
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CodedError } from '#errors.ts';
-import type { Awaitable } from '#io/awaitable.ts';
+import { CodedError } from '#base/errors.ts';
+import type { Awaitable } from '#base/io/awaitable.ts';
 
 /** Each user can have this much, whatever the others hold. The auth file bounds their number. */
 export const guaranteedBytes = 512 * 1024;

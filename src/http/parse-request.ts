@@ -3,7 +3,7 @@
 // INTEGER; any other is a REAL.
 
 import { isUtf8 } from 'node:buffer';
-import { checkStrictJson } from '#json/strict-json.ts';
+import { checkStrictJson } from '#base/json/strict-json.ts';
 import {
   bodyBytesMax,
   commandStatementsMax,
@@ -11,7 +11,7 @@ import {
   parametersMax,
   statementBytesMax,
   statementsMax,
-} from '#limits.ts';
+} from '#base/limits.ts';
 import type { Sql, Statement, Value } from '#protocol/command.ts';
 import { itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
 import { integerOf } from '#protocol/statement-codec.ts';

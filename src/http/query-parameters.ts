@@ -5,9 +5,9 @@
 
 import type { ErrorObject } from 'ajv';
 import * as Type from 'typebox';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
+import { parseGoDurationMs } from '#base/text/duration.ts';
 import { loadPlans } from '#protocol/backend.ts';
-import { parseGoDurationMs } from '#text/duration.ts';
 import { queryKeysMax } from './limits.ts';
 
 const flag = (description: string) => Type.String({ description: `${description} (A flag.)` });

@@ -2,7 +2,7 @@
 // all such work together gets one slice, and users take turns at it. The state is global, because a
 // process has one event loop.
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { RoundRobin } from '#io/round-robin.ts';
+import { RoundRobin } from '#base/io/round-robin.ts';
 import type { Sliced } from '#protocol/sliced.ts';
 
 /** A small request needs a few turns, and waits for one slice in each. */

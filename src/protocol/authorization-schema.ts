@@ -1,8 +1,8 @@
 // The shape of an authorization result. authorization.ts derives its types from it.
 
 import * as Type from 'typebox';
-import { fields, flag, kinds, text, texts } from '#json/message-shape.ts';
-import { count } from '#json/shapes.ts';
+import { fields, flag, kinds, text, texts } from '#base/json/message-shape.ts';
+import { count } from '#base/json/shapes.ts';
 
 export const columnSchema = fields({ name: text, decltype: Type.Union([text, Type.Null()]) });
 

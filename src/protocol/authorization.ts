@@ -1,6 +1,6 @@
 // The authorization result for one SQL text. Readers compute it and the API server acts on it.
 
-import type { Message } from '#json/message-shape.ts';
+import type { Message } from '#base/json/message-shape.ts';
 import type { columnSchema, replySchema, resultSchema } from './authorization-schema.ts';
 
 /** The state of the connection on which texts will run. */

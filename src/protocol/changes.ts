@@ -1,7 +1,7 @@
 // A read of captured changes, as readers serve it.
 import * as Type from 'typebox';
-import { fields, type Message, text } from '#json/message-shape.ts';
-import { count } from '#json/shapes.ts';
+import { fields, type Message, text } from '#base/json/message-shape.ts';
+import { count } from '#base/json/shapes.ts';
 
 /** The range of events to read. */
 export interface ChangesRange {

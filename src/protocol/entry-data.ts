@@ -2,8 +2,8 @@
 // writer and from the writer's findings, so a hijacked writer cannot choose the SQL, the user,
 // the time or the kind of an entry. The writer builds the same proposal for its own use.
 
-import { unreachable } from '#invariant.ts';
-import { payloadBytesMax } from '#limits.ts';
+import { unreachable } from '#base/invariant.ts';
+import { payloadBytesMax } from '#base/limits.ts';
 import type { Command, Idempotency } from './command.ts';
 import { commandKindOf, executedFirst } from './command-kind.ts';
 import { decodeLoadStep } from './load-step.ts';

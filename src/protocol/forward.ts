@@ -2,9 +2,9 @@
 // (forward.proto). The leader authorizes the user again. Administrative requests are not forwarded
 // this way.
 
-import { CodedError } from '#errors.ts';
-import { invariant } from '#invariant.ts';
-import type { Random } from '#io/random.ts';
+import { CodedError } from '#base/errors.ts';
+import { invariant } from '#base/invariant.ts';
+import type { Random } from '#base/io/random.ts';
 import { isIdempotencyKey, isTransactionId, type Sql } from './command.ts';
 import { StatementsSchema } from './generated/command_pb.js';
 import {
@@ -91,7 +91,7 @@ export interface SqlOverrides {
   doubleQuotedStrings?: boolean | undefined;
 }
 
-/** Uses up the baton of a transaction. See transactions/baton-tokens.ts. */
+/** Uses up the baton of a transaction. See replication/transactions/baton-tokens.ts. */
 export interface BatonClaim {
   readonly token: string;
   readonly nextToken: string;

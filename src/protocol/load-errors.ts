@@ -1,5 +1,5 @@
 // The errors of loads, which the load process, API servers and the command must agree on.
-import { CodedError, type ErrorCode } from '#errors.ts';
+import { CodedError, type ErrorCode } from '#base/errors.ts';
 
 /** SQLite's messages may quote a value of any length. */
 const reasonCharactersMax = 300;

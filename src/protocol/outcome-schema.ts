@@ -1,7 +1,7 @@
 // The result of a command, as the writer sends it.
 import * as Type from 'typebox';
-import { amount, bytes, fields, flag, kinds, text } from '#json/message-shape.ts';
-import { count } from '#json/shapes.ts';
+import { amount, bytes, fields, flag, kinds, text } from '#base/json/message-shape.ts';
+import { count } from '#base/json/shapes.ts';
 import { furtherTexts, measuredTextsMax, sqlFailureCodes } from './statement-cost.ts';
 
 /** The bounds keep every sum of such numbers finite. */

@@ -1,5 +1,5 @@
 // The result of a command as reported by the writer.
-import type { Message } from '#json/message-shape.ts';
+import type { Message } from '#base/json/message-shape.ts';
 import type { outcomeSchema } from './outcome-schema.ts';
 
 /** Results as JSON text, or the reason why the command did not run. */

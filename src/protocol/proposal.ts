@@ -1,6 +1,6 @@
 // The data of a `command` entry and its codec (proposal.proto): a command and the inputs that make
 // its execution deterministic.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { type Execution as ExecutionMessage, ProposalSchema } from './generated/proposal_pb.js';
 import {
   checkFormat,

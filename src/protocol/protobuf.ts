@@ -2,7 +2,7 @@
 // protobufjs generates the code for each message when it is first used.
 
 import protobuf, { type Field, type INamespace, type Reader, type Type } from 'protobufjs/light.js';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import type { Sliced } from './sliced.ts';
 
 /** A message type, as exported by the files in `generated`. */

@@ -1,8 +1,8 @@
 // Encodes statements and parameters for commands and forwarded requests (command.proto). Encoding
 // enforces the same limits as decoding, because an undecodable log entry would stop every node.
 
-import { CodedError } from '#errors.ts';
-import { commandStatementsMax, parametersMax, statementBytesMax } from '#limits.ts';
+import { CodedError } from '#base/errors.ts';
+import { commandStatementsMax, parametersMax, statementBytesMax } from '#base/limits.ts';
 import type { Sql, Statement, Value } from './command.ts';
 import {
   Statements_Kind as Kind,

@@ -1,6 +1,6 @@
 // The requests that the sequencer accepts, and its replies.
-import type { Applied, ErrorCode } from '#errors.ts';
-import { unreachable } from '#invariant.ts';
+import type { Applied, ErrorCode } from '#base/errors.ts';
+import { unreachable } from '#base/invariant.ts';
 import type { Refusal } from '#raft/ready.ts';
 import type { Outcome } from './outcome.ts';
 

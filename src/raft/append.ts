@@ -1,8 +1,8 @@
 // Appends to the leader's log (dissertation 3.5) and activates appended configurations (4.1).
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { isVoter, membershipProblem, membersOf } from './configuration.ts';
+import { reconcileProgress } from './follower-progress.ts';
 import { entryBytes } from './log-view.ts';
-import { reconcileProgress } from './progress.ts';
 import type { LeaderState, RaftState } from './raft-state.ts';
 import { type Entry, type EntryKind, indexAfter } from './types.ts';
 

@@ -5,7 +5,7 @@
 // does not know how much of its log is committed, and confirms no read and no change of members.
 //
 // A commit may also end a joint configuration (4.3), or make a removed leader step down (4.2.2).
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { appendAsLeader } from './append.ts';
 import { isJoint, isVoter, leaveJoint } from './configuration.ts';
 import { entryBytes } from './log-view.ts';

@@ -7,7 +7,7 @@
 // get the log but do not vote, so they may change freely.
 //
 // See propose.ts for when a change is accepted, and membership.ts for when it takes effect.
-import { invariant, unreachable } from '#invariant.ts';
+import { invariant, unreachable } from '#base/invariant.ts';
 import type { Membership, MembershipChange } from './membership.ts';
 import type { NodeId } from './types.ts';
 

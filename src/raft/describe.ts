@@ -1,6 +1,7 @@
 // Formats the state of a node, for golden transcripts and simulator traces.
+
+import type { Progress } from './follower-progress.ts';
 import type { Membership } from './membership.ts';
-import type { Progress } from './progress.ts';
 import { leaderOf, membershipOf, type RaftState } from './raft-state.ts';
 
 /** `voters=(a b)&&(a) learners=(c) learners-next=(d) auto-leave`; empty lists are left out. */

@@ -7,7 +7,7 @@
 //
 // Followers ignore candidates while they hear a leader (step.ts). So a leader that can send but not
 // receive has to leave by itself, which it does when no quorum responds (CheckQuorum, 6.2).
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { appendAsLeader, updateFollowers } from './append.ts';
 import { isVoter } from './configuration.ts';
 import { clearLoadRequests } from './entry-loads.ts';

@@ -1,6 +1,6 @@
 // Entries read from disk for slow followers. They are requested through Ready.loads and cached here
 // until they are sent.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { loadedRunsMax } from './limits.ts';
 import { entryBytes, type LogView } from './log-view.ts';
 import type { LoadRequest } from './ready.ts';

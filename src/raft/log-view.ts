@@ -1,7 +1,7 @@
 // The core's view of the log: a window of recent entries, and the term of every entry. The driver
 // owns the log on disk and supplies older entries through Ready.loads. Durability is tracked in
 // persistence.ts.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { cachedEntriesMax, entryOverheadBytes } from './limits.ts';
 import { type LogTerms, TermRanges } from './term-ranges.ts';
 import { type Entry, indexAfter, type LogIndex, type Term } from './types.ts';

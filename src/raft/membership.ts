@@ -1,5 +1,5 @@
 // Cluster membership and its history in the log (dissertation 4).
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import type { LogIndex, NodeId } from './types.ts';
 
 /**

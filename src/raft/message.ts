@@ -1,5 +1,5 @@
 // Raft messages and their validation. Each kind has a handler in handlers/.
-import { unreachable } from '#invariant.ts';
+import { unreachable } from '#base/invariant.ts';
 import { membershipProblem } from './configuration.ts';
 import { messageNumberMax } from './limits.ts';
 import type { ConfigurationCodec, Membership } from './membership.ts';

@@ -2,7 +2,7 @@
 // keep after a crash: it could otherwise vote twice in a term, or lack an entry that was committed
 // on its word. So such a message waits for the sync of what it promises. All others leave at once,
 // which lets a leader write in parallel with its followers, and heartbeats pass a slow disk.
-import { unreachable } from '#invariant.ts';
+import { unreachable } from '#base/invariant.ts';
 import { alarmsMax } from './limits.ts';
 import type { Message } from './message.ts';
 import type { Alarm, ReadState, SnapshotRequest } from './ready.ts';

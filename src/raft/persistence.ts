@@ -5,7 +5,7 @@
 //
 // A new leader may replace entries while they are being written. That write proves nothing about
 // their replacements at the same indexes, so a truncation lowers the range of every pending batch.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import type { LogView } from './log-view.ts';
 import type { Ready } from './ready.ts';
 import { type HardState, indexAfter, indexZero, type LogIndex, type Term } from './types.ts';

@@ -1,8 +1,9 @@
 // The mutable state of the Raft core. Role-specific state is stored in the role.
 
-import { invariant, unreachable } from '#invariant.ts';
+import { invariant, unreachable } from '#base/invariant.ts';
 import { membershipProblem } from './configuration.ts';
 import type { EntryLoads } from './entry-loads.ts';
+import type { Progress } from './follower-progress.ts';
 import { createLogView, type LogView } from './log-view.ts';
 import {
   type ConfigurationCodec,
@@ -13,7 +14,6 @@ import {
 import type { Message } from './message.ts';
 import { createOutbox, enqueue, type Outbox } from './outbox.ts';
 import { createPersistence, type Persistence } from './persistence.ts';
-import type { Progress } from './progress.ts';
 import type { SoftState } from './ready.ts';
 import {
   type Entry,

@@ -1,7 +1,7 @@
 // Linearizable reads without a log entry (dissertation 6.4). The leader records its commit index,
 // then confirms with a quorum that it is still the leader. Reads that arrive in one turn share a
 // round. Heartbeats carry the round number, and confirming a round also confirms earlier ones.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { readRoundsInFlightMax, readsWaitingMax } from './limits.ts';
 import { quorumValue } from './quorum.ts';
 import {

@@ -5,10 +5,9 @@
 // No timer repeats an append. If a follower responds to heartbeats while its match index stands
 // still, it is sent an empty append, which it rejects if earlier ones were lost. Entries are thus
 // sent again only when they are known to be missing, however slow the link is.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { updateFollowers } from './append.ts';
 import { getOrRequestEntries } from './entry-loads.ts';
-import { entryBytes } from './log-view.ts';
 import {
   becomeProbe,
   becomeSnapshot,
@@ -16,7 +15,8 @@ import {
   type Progress,
   recordEntriesSent,
   recordProbeSent,
-} from './progress.ts';
+} from './follower-progress.ts';
+import { entryBytes } from './log-view.ts';
 import { type LeaderState, membershipOf, type RaftState, send } from './raft-state.ts';
 import { currentReadContext } from './read-index.ts';
 import { type Entry, indexAfter, type LogIndex, minIndex, type NodeId } from './types.ts';

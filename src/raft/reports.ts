@@ -1,10 +1,10 @@
 // Handles the driver's reports on disk, database and network. A report that violates the contract
 // in ready.ts breaks an invariant.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { maybeCommit } from './commit.ts';
 import { countOwnVote } from './election.ts';
 import { cacheLoaded } from './entry-loads.ts';
-import { becomeProbe, recordProbeSent } from './progress.ts';
+import { becomeProbe, recordProbeSent } from './follower-progress.ts';
 import type { RaftState } from './raft-state.ts';
 import { type Entry, indexAfter, type LogIndex, type NodeId } from './types.ts';
 

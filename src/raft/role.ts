@@ -1,6 +1,6 @@
 // Role transitions (dissertation 3.3, figure 3.3).
 
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { createEntryLoads } from './entry-loads.ts';
 import { announcementBurst } from './limits.ts';
 import { type LeaderState, type RaftState, randomElectionTimeout } from './raft-state.ts';

@@ -2,7 +2,7 @@
 // makes this node a follower in that term, and the sender of a lower one is told that it is out of
 // date. Those rules are applied here, so the handlers see only messages of the current term, apart
 // from PreVotes and snapshots.
-import { unreachable } from '#invariant.ts';
+import { unreachable } from '#base/invariant.ts';
 import { receiveAppend, rejectAppend } from '#raft/handlers/append.ts';
 import { receiveAppendReply } from '#raft/handlers/append-reply.ts';
 import { receiveHeartbeat } from '#raft/handlers/heartbeat.ts';

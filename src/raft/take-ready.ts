@@ -1,6 +1,6 @@
 // Assembles a Ready from pending output. The contract is in ready.ts.
 
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { hasLoadRequests, takeLoadRequests } from './entry-loads.ts';
 import type { Message } from './message.ts';
 import { checkState, currentSoftState, hardStateOf, type RaftState } from './raft-state.ts';

@@ -1,5 +1,5 @@
 // The term of every log entry, stored as the first index of each term.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { indexAfter, indexZero, type LogIndex, minIndex, type Term, termZero } from './types.ts';
 
 /** A term and its first index. */

@@ -3,7 +3,7 @@
 // caught up, and then tells it to campaign (TimeoutNow).
 //
 // Writes stop meanwhile, so the leader gives up after an election timeout.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { type LeaderState, leaderOf, membershipOf, type RaftState, send } from './raft-state.ts';
 import type { Refusal } from './ready.ts';
 import type { NodeId } from './types.ts';

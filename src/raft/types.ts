@@ -1,5 +1,5 @@
 // The basic Raft types: node ids, terms, log indexes, entries and hard state.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 
 declare const brand: unique symbol;
 

@@ -3,22 +3,22 @@
 // consecutive entries of one call to the writer.
 
 import { EventEmitter } from 'node:events';
+import type { CodedError } from '#base/errors.ts';
+import { invariant, unreachable } from '#base/invariant.ts';
+import type { Clock } from '#base/io/clock.ts';
+import { writerBytesInFlightMax, writerFramesInFlightMax } from '#base/limits.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
+import type { OpenWriter } from '#db/workers/writer/writer-main.ts';
+import { onResult, type WriterProcess } from '#db/workers/writer/writer-process.ts';
+import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import type { AppliedBatch, BlockedEntry, CommittedEntry } from '#db/writer/writer.ts';
-import type { CodedError } from '#errors.ts';
-import { invariant, unreachable } from '#invariant.ts';
-import type { Clock } from '#io/clock.ts';
-import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
-import type { DurableLog } from '#log/durable-log.ts';
 import { commandKindOf } from '#protocol/command-kind.ts';
 import { decodeLoadStep } from '#protocol/load-step.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, indexAfter, type LogIndex, logIndex } from '#raft/types.ts';
-import type { Logger } from '#telemetry/logger.ts';
-import type { OpenWriter } from '#workers/writer/writer-main.ts';
-import { onResult, type WriterProcess } from '#workers/writer/writer-process.ts';
-import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
+import type { DurableLog } from '#replication/raft-log/durable-log.ts';
 import { ClusterClock } from './cluster-clock.ts';
 import type { ConfigurationStore } from './configuration-store.ts';
 import type { RaftDriver } from './raft-driver.ts';

@@ -3,7 +3,7 @@
 // the committed record: an uncommitted removal must not disconnect the leader that will truncate
 // it.
 
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { decodeConfiguration } from '#protocol/configuration-codec.ts';
 import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';

@@ -3,21 +3,21 @@
 // startup. The switch to format 3 moves it to a file of the node, for good: from then on the writer
 // neither receives nor supplies it. See "Configuration" in docs/internals/formats/raft-log.md.
 
+import { CodedError } from '#base/errors.ts';
+import { dataFormat } from '#base/version.ts';
 import type {
   CommittedConfiguration,
   ConfigurationStorage,
-} from '#data-directory/configuration-file.ts';
+} from '#config/data-directory/configuration-file.ts';
 import { rejoinAdvice } from '#db/sqlite/damage.ts';
-import { CodedError } from '#errors.ts';
-import type { RecoveredLog } from '#log/durable-log.ts';
+import type { OpenWriter } from '#db/workers/writer/writer-main.ts';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { decodeConfiguration, encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';
 import { noBytes } from '#protocol/protobuf.ts';
 import { emptyMembership } from '#raft/configuration.ts';
 import type { Entry } from '#raft/types.ts';
-import { dataFormat } from '#version.ts';
-import type { OpenWriter } from '#workers/writer/writer-main.ts';
+import type { RecoveredLog } from '#replication/raft-log/durable-log.ts';
 import { termAt } from './raft-start.ts';
 
 /**

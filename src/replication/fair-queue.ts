@@ -8,7 +8,7 @@
 // SQL that was killed has wasted the writer's time, so its user also gives way to occasional
 // writers. That SQL is refused for a while without being run, which stops retry storms.
 
-import { backoffMs } from '#io/timers.ts';
+import { backoffMs } from '#base/io/timers.ts';
 import {
   type Respond,
   refused,

@@ -1,13 +1,13 @@
 // The periodic background work of a node, most of which only the leader does. A task has one run at
 // a time, is retried after a failure, and gives up its run and its alarms with the leadership.
 // Tasks have no timers: the Raft clock ticks them, so they never wake an idle node.
-import { CodedError, describeFailure } from '#errors.ts';
-import type { Clock } from '#io/clock.ts';
-import { formatTime } from '#io/time-text.ts';
-import { type Backoff, backoffMs } from '#io/timers.ts';
-import type { AlarmName } from '#telemetry/alarm-table.ts';
-import type { Alarms } from '#telemetry/alarms.ts';
-import type { Logger } from '#telemetry/logger.ts';
+import { CodedError, describeFailure } from '#base/errors.ts';
+import type { Clock } from '#base/io/clock.ts';
+import { formatTime } from '#base/io/time-text.ts';
+import { type Backoff, backoffMs } from '#base/io/timers.ts';
+import type { AlarmName } from '#base/telemetry/alarm-table.ts';
+import type { Alarms } from '#base/telemetry/alarms.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
 
 export interface LeaderTaskOptions {
   /** Whether this node should run the task now, typically because it leads. By default, always. */

@@ -2,10 +2,10 @@
 // window for nodes that were briefly away and, up to a larger limit, the entries that an active
 // follower, a snapshot transfer or the archive needs.
 import type { Settings } from '#config/settings.ts';
-import type { DurableLog } from '#log/durable-log.ts';
+import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, type LogIndex, logIndex } from '#raft/types.ts';
-import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
+import type { DurableLog } from '#replication/raft-log/durable-log.ts';
 import type { ApplyFeed } from './apply-feed.ts';
 import type { ConfigurationStore } from './configuration-store.ts';
 import type { RaftDriver } from './raft-driver.ts';

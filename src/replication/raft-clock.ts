@@ -5,7 +5,7 @@
 // would otherwise campaign after a pause, before it had read the heartbeats that wait in its
 // socket.
 import { EventEmitter } from 'node:events';
-import type { Clock } from '#io/clock.ts';
+import type { Clock } from '#base/io/clock.ts';
 import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 import { raftTickMs } from './consensus.ts';

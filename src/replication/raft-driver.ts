@@ -3,12 +3,12 @@
 // after a crash, the node could otherwise vote twice in a term, or lack entries that it has
 // acknowledged.
 import { EventEmitter } from 'node:events';
-import type { DurableLog } from '#log/durable-log.ts';
 import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Alarm, ReadState, Ready, SnapshotRequest, SoftState } from '#raft/ready.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
-import type { Transport } from '#transport/transport.ts';
+import type { DurableLog } from '#replication/raft-log/durable-log.ts';
+import type { Transport } from '#replication/transport/transport.ts';
 import type { LogEvents } from './consensus.ts';
 
 export interface RaftDriverOptions {

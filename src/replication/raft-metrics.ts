@@ -1,12 +1,12 @@
 // Metrics for elections, log syncs and commit latency.
 
 import type { EventEmitter } from 'node:events';
-import type { Clock } from '#io/clock.ts';
+import type { Clock } from '#base/io/clock.ts';
+import type { Sample } from '#base/telemetry/exposition.ts';
+import { samplesOf } from '#base/telemetry/exposition.ts';
+import { Histogram } from '#base/telemetry/histogram.ts';
 import type { Role, SoftState } from '#raft/ready.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
-import type { Sample } from '#telemetry/exposition.ts';
-import { samplesOf } from '#telemetry/exposition.ts';
-import { Histogram } from '#telemetry/histogram.ts';
 import type { LogEvents } from './consensus.ts';
 import type { RaftDriver } from './raft-driver.ts';
 

@@ -1,15 +1,15 @@
 // Reconciles the log with the database at startup. Computes the core's initial state, and refuses a
 // data directory in which the two do not match.
 
-import type { ConfigurationStorage } from '#data-directory/configuration-file.ts';
+import { CodedError } from '#base/errors.ts';
+import type { ConfigurationStorage } from '#config/data-directory/configuration-file.ts';
 import { rejoinAdvice } from '#db/sqlite/damage.ts';
 import { snapshotGeneration } from '#db/storage/generations.ts';
-import { CodedError } from '#errors.ts';
-import type { LogAppend, RecoveredLog } from '#log/durable-log.ts';
+import type { OpenWriter } from '#db/workers/writer/writer-main.ts';
 import { membershipFrom } from '#protocol/configuration-codec.ts';
 import type { RaftStart } from '#raft/raft-state.ts';
 import { logIndex, type Term, term } from '#raft/types.ts';
-import type { OpenWriter } from '#workers/writer/writer-main.ts';
+import type { LogAppend, RecoveredLog } from '#replication/raft-log/durable-log.ts';
 
 /** The core's initial state, and an append that must be durable before the core starts. */
 export interface StartPlan {

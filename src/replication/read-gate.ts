@@ -2,8 +2,8 @@
 // write is acknowledged once it is durable in the log, so after a crash the database may lack
 // writes that clients have already seen.
 
-import { pauseTolerantTimeout } from '#io/timers.ts';
-import { visibleWaitMs } from '#limits.ts';
+import { pauseTolerantTimeout } from '#base/io/timers.ts';
+import { visibleWaitMs } from '#base/limits.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
 

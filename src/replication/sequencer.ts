@@ -16,8 +16,10 @@
 // its process, the state returns to `following`, and committed entries are applied from the log.
 //
 // This module has no I/O and no clock of its own, so the simulator runs it.
+
+import { invariant } from '#base/invariant.ts';
+import { checkWallTime, Watchdog, type WriterUsage } from '#db/workers/writer/watchdog.ts';
 import type { EntryId } from '#db/writer/state-machine.ts';
-import { invariant } from '#invariant.ts';
 import { type CommandKind, commandKindOf } from '#protocol/command-kind.ts';
 import { noResults, type Outcome } from '#protocol/outcome.ts';
 import {
@@ -31,7 +33,6 @@ import {
 } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, type LogIndex, logIndex } from '#raft/types.ts';
-import { checkWallTime, Watchdog, type WriterUsage } from '#workers/writer/watchdog.ts';
 import { beginsHold, extendDeadline, FairQueue, type PendingWrite } from './fair-queue.ts';
 import { type EntryOutcome, ProposedWrites } from './proposed-writes.ts';
 

@@ -4,13 +4,17 @@
 // See "A write" in docs/internals/architecture.md.
 
 import { createHash } from 'node:crypto';
+import { invariant, unreachable } from '#base/invariant.ts';
+import type { Clock } from '#base/io/clock.ts';
+import type { Random } from '#base/io/random.ts';
+import { payloadBytesMax } from '#base/limits.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
 import type { Settings } from '#config/settings.ts';
+import type { ReportedResult } from '#db/workers/writer/reported-result.ts';
+import type { WriterUsage } from '#db/workers/writer/watchdog.ts';
+import { onResult, type WriterProcess } from '#db/workers/writer/writer-process.ts';
+import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import type { HeldBegin, RefusedRequest } from '#db/writer/writer.ts';
-import { invariant, unreachable } from '#invariant.ts';
-import type { Clock } from '#io/clock.ts';
-import type { Random } from '#io/random.ts';
-import { payloadBytesMax } from '#limits.ts';
-import type { DurableLog } from '#log/durable-log.ts';
 import { decodeCommand, decodeCommandHeader, encodeCommand } from '#protocol/command-codec.ts';
 import { commandKindOf } from '#protocol/command-kind.ts';
 import {
@@ -31,11 +35,7 @@ import {
 } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
-import type { Logger } from '#telemetry/logger.ts';
-import type { ReportedResult } from '#workers/writer/reported-result.ts';
-import type { WriterUsage } from '#workers/writer/watchdog.ts';
-import { onResult, type WriterProcess } from '#workers/writer/writer-process.ts';
-import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
+import type { DurableLog } from '#replication/raft-log/durable-log.ts';
 import { ApplyFeed } from './apply-feed.ts';
 import type { ConfigurationStore } from './configuration-store.ts';
 import type { RaftDriver } from './raft-driver.ts';

@@ -4,7 +4,7 @@
 // but a few long waits has a slow disk. It cannot report that itself before its write has ended.
 //
 // This module has no I/O and no clock of its own, so the simulator runs it.
-import type { ProcessActivity } from '#io/proc.ts';
+import type { ProcessActivity } from '#base/io/proc.ts';
 
 /** The state of a writer that has work to do. */
 export interface WriterSample {

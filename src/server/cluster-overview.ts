@@ -1,4 +1,8 @@
 // The alarms, backups, lag and running requests of all members, collected when someone asks.
+
+import { formatTime } from '#base/io/time-text.ts';
+import type { ClusterOverview } from '#base/json/cluster-overview.ts';
+import { adviceFor, worstFirst } from '#base/telemetry/alarm-table.ts';
 import {
   type MemberOverview,
   messageCharactersMax,
@@ -6,9 +10,6 @@ import {
   reportedQueriesMax,
 } from '#cluster/peers/overview-message.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import { formatTime } from '#io/time-text.ts';
-import type { ClusterOverview } from '#json/cluster-overview.ts';
-import { adviceFor, worstFirst } from '#telemetry/alarm-table.ts';
 import { askOthers, isReadReplica, type MemberReplies, type MemberReply } from './ask-members.ts';
 import type { RaftNode } from './raft-node.ts';
 import { type RequestHosts, runningRequests } from './running-queries.ts';

@@ -1,10 +1,11 @@
 // The statement statistics of the cluster. Each API server has its own, and the node has those of
 // idle transactions. They are summed only when someone asks.
+
+import { singleFlight } from '#base/io/single-flight.ts';
+import { type StatementTotals, sumStatistics } from '#base/telemetry/statement-statistics.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { Backend } from '#http/backend.ts';
-import { singleFlight } from '#io/single-flight.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
-import { type StatementTotals, sumStatistics } from '#telemetry/statement-statistics.ts';
 import { askOthers } from './ask-members.ts';
 import type { RaftNode } from './raft-node.ts';
 

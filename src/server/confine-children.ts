@@ -1,6 +1,7 @@
 // Applies a node's `node.confinement`.
+
+import { applyConfinement, type MissingProtection } from '#base/confinement/protections.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { applyConfinement, type MissingProtection } from '#confinement/protections.ts';
 
 const secretsOf = ({ node, peer, http, auth, audit }: NodeConfig): readonly string[] => [
   node.data,

@@ -1,7 +1,7 @@
 // A node refuses to start with settings that are easily left over from debugging or set for a whole
 // machine, and that would expose its keys. This prevents accidents; it does not stop an attacker
 // who controls the environment.
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
 

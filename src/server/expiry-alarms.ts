@@ -2,10 +2,10 @@
 // of an unreachable issuer expire.
 
 import * as Type from 'typebox';
-import { fields, flag, type Message, text, texts } from '#json/message-shape.ts';
-import type { AlarmName } from '#telemetry/alarm-table.ts';
-import type { Alarms } from '#telemetry/alarms.ts';
-import { describeRenewalNeeded, expiryStateOf } from '#tls/certificate-expiry.ts';
+import { fields, flag, type Message, text, texts } from '#base/json/message-shape.ts';
+import type { AlarmName } from '#base/telemetry/alarm-table.ts';
+import type { Alarms } from '#base/telemetry/alarms.ts';
+import { describeRenewalNeeded, expiryStateOf } from '#security/tls/certificate-expiry.ts';
 
 export const expiryPollMs = 5000;
 

@@ -2,7 +2,11 @@
 // at that index. The time of the last run is stored in the database, so a new leader keeps the
 // schedule.
 
-import { type Clock, timeUntilDueMs } from '#io/clock.ts';
+import { type Clock, timeUntilDueMs } from '#base/io/clock.ts';
+import type { Sample } from '#base/telemetry/exposition.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
+import { lastMaintenanceMetric, vacuumsSkippedIn } from '#db/workers/writer/writer-metrics.ts';
+import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import {
   encodeMaintenance,
   type MaintenanceKind,
@@ -12,10 +16,6 @@ import { renderBits } from '#protocol/outcome.ts';
 import type { WriteReply } from '#protocol/write-request.ts';
 import type { LeaderTasks } from '#replication/leader-tasks.ts';
 import type { SubmittedWrite, WritePath } from '#replication/write-path.ts';
-import type { Sample } from '#telemetry/exposition.ts';
-import type { Logger } from '#telemetry/logger.ts';
-import { lastMaintenanceMetric, vacuumsSkippedIn } from '#workers/writer/writer-metrics.ts';
-import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
 const mib = 1024 * 1024;
 

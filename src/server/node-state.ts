@@ -2,14 +2,15 @@
 // serve reads and writes; for the ranking, its faults.
 
 import { EventEmitter } from 'node:events';
+import type { NodeName } from '#base/identity/names.ts';
+import { machineMs } from '#base/io/clock.ts';
+import type { ConsistencyChecker } from '#cluster/consistency/consistency-checker.ts';
 import { behindMs, stallTicks } from '#cluster/leadership/limits.ts';
 import type { ReportedFaults } from '#cluster/leadership/rank-watch.ts';
 import type { StallAlarms } from '#cluster/leadership/stall-alarms.ts';
 import { type Members, votingNames } from '#cluster/membership/members.ts';
 import type { RemovalNotices } from '#cluster/peers/removal-notice.ts';
-import type { ConsistencyChecker } from '#consistency/consistency-checker.ts';
-import type { NodeName } from '#identity/names.ts';
-import { machineMs } from '#io/clock.ts';
+import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
@@ -21,7 +22,6 @@ import type { ApiHealth } from '#server/api/api-health.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
 import type { DiskMonitor } from '#server/disk/disk-monitor.ts';
 import type { Rebuild } from '#server/recovery/rebuild.ts';
-import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
 export interface NodeStateOptions {
   readonly self: NodeName;

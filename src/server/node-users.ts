@@ -5,27 +5,31 @@
 // snapshot, so returning and joining nodes need no further mechanism.
 
 import { join } from 'node:path';
-import type { AuditEvent } from '#audit/audit-event.ts';
-import type { AuditLog } from '#audit/audit-log.ts';
+import { CodedError } from '#base/errors.ts';
+import type { NodeEffects } from '#base/io/effects.ts';
+import { singleFlight } from '#base/io/single-flight.ts';
+import { pollUntil, withTimeout } from '#base/io/timers.ts';
+import { type AtomicWrite, writeFileAtomically } from '#base/io/write-file-atomically.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
+import { peerCalls } from '#cluster/peers/peer-calls.ts';
+import type { NodeConfig } from '#config/config.ts';
+import { readPrivateText } from '#config/data-directory/node-files.ts';
+import { replicatedUsersMarker, type UsersChange, type UsersChanged } from '#protocol/admin-rpc.ts';
+import type { AuditEvent } from '#security/audit/audit-event.ts';
+import type { AuditLog } from '#security/audit/audit-log.ts';
 import {
   type AuthFileRules,
   endsWork,
   parseAuthFile,
   restrictAnonymous,
   usersDigest,
-} from '#auth/auth-file.ts';
-import { AuthFileWatcher, failedReload, type UsersReply } from '#auth/auth-file-watcher.ts';
-import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import type { NodeConfig } from '#config/config.ts';
-import { readPrivateText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import type { NodeEffects } from '#io/effects.ts';
-import { singleFlight } from '#io/single-flight.ts';
-import { pollUntil, withTimeout } from '#io/timers.ts';
-import { type AtomicWrite, writeFileAtomically } from '#io/write-file-atomically.ts';
-import { replicatedUsersMarker, type UsersChange, type UsersChanged } from '#ipc/admin-rpc.ts';
+} from '#security/auth/auth-file.ts';
+import {
+  AuthFileWatcher,
+  failedReload,
+  type UsersReply,
+} from '#security/auth/auth-file-watcher.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
-import type { Logger } from '#telemetry/logger.ts';
 import type { RaftNode } from './raft-node.ts';
 
 /** The limit of the auth file, which must be able to hold a copy. */

@@ -1,19 +1,19 @@
 // Keeps a running node's certificates valid: reloads their files, takes part in renewal, starts it
 // if this node has the CA keys, and raises the expiry alarms.
 
+import { tryRefresh } from '#base/configured-files/file-group.ts';
+import { pollUntil } from '#base/io/timers.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { watchPeerCertificates } from '#cluster/peers/peer-certificates.ts';
 import { AutomaticRenewal } from '#cluster/renewal/automatic-renewal.ts';
 import { OwnCertificates } from '#cluster/renewal/own-certificates.ts';
 import { RenewalRelay } from '#cluster/renewal/renewal-relay.ts';
-import { tryRefresh } from '#configured-files/file-group.ts';
-import { pollUntil } from '#io/timers.ts';
+import type { ReloadableMaterial } from '#security/tls/reloadable-material.ts';
+import { materialPollIntervalMs } from '#security/tls/reloadable-material.ts';
+import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import type { AuditedRunner } from '#server/admin/admin-socket.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
-import type { Logger } from '#telemetry/logger.ts';
-import type { ReloadableMaterial } from '#tls/reloadable-material.ts';
-import { materialPollIntervalMs } from '#tls/reloadable-material.ts';
-import type { PeerMaterial } from '#tls/tls-options.ts';
 import { expiryPollMs, updateExpiryAlarms } from './expiry-alarms.ts';
 import type { RaftNode } from './raft-node.ts';
 

@@ -1,10 +1,10 @@
 // The files outside the data directory that a running node uses. Only children use the others, such
 // as the store, the CA keys, extensions and the secrets of a webhook.
 import { storeFilePaths } from '#backup/store/open-store.ts';
+import { FileGroup } from '#base/configured-files/file-group.ts';
+import type { Alarms } from '#base/telemetry/alarms.ts';
 import { discoveryPaths } from '#cluster/discovery/discovery-config.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { FileGroup } from '#configured-files/file-group.ts';
-import type { Alarms } from '#telemetry/alarms.ts';
 import { authorityFileIn } from './voters/renewer-watch.ts';
 
 export type OutsideFiles = Awaited<ReturnType<typeof openOutsideFiles>>;

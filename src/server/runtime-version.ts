@@ -1,7 +1,7 @@
 // Compares the running Node.js with the pinned one. An older one lacks security fixes, and any
 // other may differ in the private interfaces that Stockade relies on.
-import { CodedError } from '#errors.ts';
-import { pinnedRuntimes } from '#io/platform.ts';
+import { CodedError } from '#base/errors.ts';
+import { pinnedRuntimes } from '#base/io/platform.ts';
 
 /** Negative if version `a` is older than `b`, and 0 if they are equal. */
 export const compareVersions = (a: string, b: string): number => {

@@ -4,8 +4,18 @@
 
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { AuditLog, auditDeadlineMs } from '#audit/audit-log.ts';
-import { authFileRulesOf, parseAuthFile } from '#auth/auth-file.ts';
+import { tryRefresh } from '#base/configured-files/file-group.ts';
+import { removeTemporaryDirectories } from '#base/confinement/launch.ts';
+import { missingProtectionsHint } from '#base/confinement/protections.ts';
+import { readersSpillDirectory } from '#base/confinement/rights.ts';
+import type { NodeEffects } from '#base/io/effects.ts';
+import { useExtensions } from '#base/io/extension-list.ts';
+import { fitCollectionsToBudget } from '#base/io/garbage-collector.ts';
+import { singleFlight } from '#base/io/single-flight.ts';
+import { withTimeout } from '#base/io/timers.ts';
+import { type LogSink, reportSinkFaults } from '#base/telemetry/log-sink.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
+import { version } from '#base/version.ts';
 import { formCluster } from '#cluster/bootstrap/bootstrap.ts';
 import { removeCommitment } from '#cluster/bootstrap/commitment-file.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
@@ -14,30 +24,27 @@ import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { waitForRenewal } from '#cluster/renewal/expired-node.ts';
 import { finishInstallation } from '#cluster/renewal/own-certificates.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
-import { tryRefresh } from '#configured-files/file-group.ts';
-import { removeTemporaryDirectories } from '#confinement/launch.ts';
-import { missingProtectionsHint } from '#confinement/protections.ts';
-import { readersSpillDirectory } from '#confinement/rights.ts';
-import { maybeCreateIdentity } from '#data-directory/create-identity.ts';
-import { bootstrapFileName, type DirectoryIdentity } from '#data-directory/identity-file.ts';
-import { refuseLinkedDirectories } from '#data-directory/linked-directories.ts';
+import { maybeCreateIdentity } from '#config/data-directory/create-identity.ts';
+import { bootstrapFileName, type DirectoryIdentity } from '#config/data-directory/identity-file.ts';
+import { refuseLinkedDirectories } from '#config/data-directory/linked-directories.ts';
 import {
   peersFilePath,
   readIdentity,
   readMemberList,
   readPrivateText,
   removeBootstrap,
-} from '#data-directory/node-files.ts';
-import { openPeerMaterial } from '#data-directory/tls-material.ts';
+} from '#config/data-directory/node-files.ts';
+import { openPeerMaterial } from '#config/data-directory/tls-material.ts';
 import { acquireDataLock } from '#db/storage/data-lock.ts';
-import type { NodeEffects } from '#io/effects.ts';
-import { useExtensions } from '#io/extension-list.ts';
-import { fitCollectionsToBudget } from '#io/garbage-collector.ts';
-import { singleFlight } from '#io/single-flight.ts';
-import { withTimeout } from '#io/timers.ts';
-import { refuseNewerLog } from '#log/recover-log.ts';
+import { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import { decodeForwardHeader, holderOf } from '#protocol/forward.ts';
 import type { ClusterRecord } from '#protocol/member.ts';
+import { refuseNewerLog } from '#replication/raft-log/recover-log.ts';
+import { AuditLog, auditDeadlineMs } from '#security/audit/audit-log.ts';
+import { authFileRulesOf, parseAuthFile } from '#security/auth/auth-file.ts';
+import { peerExpiries } from '#security/tls/certificate-expiry.ts';
+import { limitChains } from '#security/tls/secure-context.ts';
+import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import { createAuditedRunner } from '#server/admin/admin-socket.ts';
 import { openAdmin } from '#server/admin/open-admin.ts';
 import { openStartingSocket, type StartingSocket } from '#server/admin/starting-socket.ts';
@@ -52,13 +59,6 @@ import { freeReserveForStart } from '#server/disk/disk-monitor.ts';
 import { planRebuild } from '#server/recovery/rebuild.ts';
 import { prepareRestore } from '#server/recovery/restore-at-start.ts';
 import { watchResources } from '#server/resources/watch-resources.ts';
-import { type LogSink, reportSinkFaults } from '#telemetry/log-sink.ts';
-import type { Logger } from '#telemetry/logger.ts';
-import { peerExpiries } from '#tls/certificate-expiry.ts';
-import { limitChains } from '#tls/secure-context.ts';
-import type { PeerMaterial } from '#tls/tls-options.ts';
-import { version } from '#version.ts';
-import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 import { apiServerChecks } from './api/api-checks.ts';
 import { ForwardedBegins } from './api/forwarded-begins.ts';
 import { collectOverview, serveOverview } from './cluster-overview.ts';

@@ -3,17 +3,21 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { dirname, join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
+import { CodedError } from '#base/errors.ts';
+import { allAddresses } from '#base/io/addresses.ts';
+import type { NodeEffects } from '#base/io/effects.ts';
+import { type FileSystem, systemErrorCode } from '#base/io/file-system.ts';
+import { isOpenToGroup } from '#base/io/private-path.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { readPublicText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { allAddresses } from '#io/addresses.ts';
-import type { NodeEffects } from '#io/effects.ts';
-import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
-import { isOpenToGroup } from '#io/private-path.ts';
-import type { Logger } from '#telemetry/logger.ts';
-import { certificateBlocksIn } from '#tls/certificate.ts';
-import type { PeerMaterial } from '#tls/tls-options.ts';
-import { type Probe, probeChainLimit, runTlsSelfTest } from '#transport/tls-self-test.ts';
+import { readPublicText } from '#config/data-directory/node-files.ts';
+import {
+  type Probe,
+  probeChainLimit,
+  runTlsSelfTest,
+} from '#replication/transport/tls-self-test.ts';
+import { certificateBlocksIn } from '#security/tls/certificate.ts';
+import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import type { RaftNode } from './raft-node.ts';
 
 const isKeyOf = (text: string, authorities: readonly X509Certificate[]): boolean => {

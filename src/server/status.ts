@@ -1,16 +1,16 @@
 // The node's part of `/status`: the keys that rqlite clients read, plus Stockade's own.
 
-import type { AuditState } from '#audit/audit-log.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
+import { adviceFor } from '#base/telemetry/alarm-table.ts';
+import { formatGoDuration } from '#base/text/duration.ts';
+import { version } from '#base/version.ts';
 import { votingNames } from '#cluster/membership/members.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
-import type { FileSystem } from '#io/file-system.ts';
+import type { AuditState } from '#security/audit/audit-log.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
 import { tryMeasure } from '#server/disk/disk-monitor.ts';
-import { adviceFor } from '#telemetry/alarm-table.ts';
-import { formatGoDuration } from '#text/duration.ts';
-import { version } from '#version.ts';
 import { confinementStatus } from './confine-children.ts';
 import type { RaftNode } from './raft-node.ts';
 

@@ -2,12 +2,12 @@
 // addresses can finish after the node has started.
 import { once } from 'node:events';
 import { createServer } from 'node:net';
+import { CodedError } from '#base/errors.ts';
+import type { NodeEffects } from '#base/io/effects.ts';
+import { systemErrorCode } from '#base/io/file-system.ts';
+import { pollUntil } from '#base/io/timers.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { CodedError } from '#errors.ts';
-import type { NodeEffects } from '#io/effects.ts';
-import { systemErrorCode } from '#io/file-system.ts';
-import { pollUntil } from '#io/timers.ts';
-import type { Logger } from '#telemetry/logger.ts';
 
 /** Long enough that the systemd unit never reaches its limit of starts, and so keeps trying. */
 export const addressWaitMs = 75_000;

@@ -12,7 +12,7 @@ import { readCatalog } from '#backup/store/catalog.ts';
 import { openDirectoryStore } from '#backup/store/directory-store.ts';
 import { shortClusterId } from '#backup/store/object-names.ts';
 import { inspectStore } from '#backup/watch/inspect-store.ts';
-import { systemFiles } from '#io/file-system.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import { logIndex, term } from '#raft/types.ts';
 import { commandEntry, effects, temporaryDirectory } from '#test/db/support.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { toJobError } from '#ipc/job.ts';
+import { toJobError } from '#base/ipc/job.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 
 test('running out of space is disk_full, whether SQLite or a file write reports it', (t) => {

@@ -6,9 +6,9 @@ import { readCatalog } from '#backup/store/catalog.ts';
 import { findLosses } from '#backup/store/damage.ts';
 import { formatBackupName, manifestNameOf, readManifest } from '#backup/store/object-names.ts';
 import { openStore, readStoreSettings } from '#backup/store/open-store.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { startLeader } from './leader.ts';
 import { ArchivedDatabase, cluster, dayMs } from './support.ts';
 

@@ -8,7 +8,7 @@ import { readCatalog } from '#backup/store/catalog.ts';
 import { writeMarker } from '#backup/store/markers.ts';
 import { shortClusterId } from '#backup/store/object-names.ts';
 import { openStore, readStoreSettings } from '#backup/store/open-store.ts';
-import { systemFiles } from '#io/file-system.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import { type Entry, logIndex, term } from '#raft/types.ts';
 import { commandEntry } from '#test/db/support.ts';
 import { startLeader } from './leader.ts';

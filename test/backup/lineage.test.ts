@@ -8,7 +8,7 @@ import { announceCluster, findPredecessor } from '#backup/lineage/predecessor.ts
 import { updateRecords } from '#backup/lineage/records.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
 import { openDirectoryStore } from '#backup/store/directory-store.ts';
-import { systemFiles } from '#io/file-system.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import type { ArchivePosition } from '#protocol/member.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { stockade } from '#test/e2e/support/cluster.ts';

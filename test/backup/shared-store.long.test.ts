@@ -4,7 +4,7 @@ import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { SharedStore } from '#backup/sharing/shared-store.ts';
-import { systemClock } from '#io/clock.ts';
+import { systemClock } from '#base/io/clock.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { createTasks } from '#test/replication/tasks.ts';

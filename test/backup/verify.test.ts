@@ -7,7 +7,7 @@ import { restoreTarget } from '#backup/restore/replay.ts';
 import { verifyStore } from '#backup/restore/verify.ts';
 import type { BackupStore } from '#backup/store/backup-store.ts';
 import { rangesOf, readCatalog } from '#backup/store/catalog.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import { effects, temporaryDirectory } from '#test/db/support.ts';
 import { stockade } from '#test/e2e/support/cluster.ts';
 import { ArchivedDatabase, dayMs, oneTable, refusal, startSqlite } from './support.ts';

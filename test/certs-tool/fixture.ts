@@ -5,9 +5,9 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { clusterIdFrom, nodeNameFrom, userNameFrom } from '#identity/names.ts';
+import { clusterIdFrom, nodeNameFrom, userNameFrom } from '#base/identity/names.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { createAuthority } from '#test/tls/test-pki.ts';
+import { createAuthority } from '#test/security/tls/test-pki.ts';
 
 export const cluster = clusterIdFrom('0123456789abcdef0123456789abcdef');
 export const otherCluster = clusterIdFrom('fedcba9876543210fedcba9876543210');

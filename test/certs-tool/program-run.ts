@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import type { TestContext } from 'node:test';
 import { CommanderError } from '@commander-js/extra-typings';
+import { exitCodeOf } from '#base/command-line/exit-code.ts';
+import { throwUsageErrors, toCodedError } from '#base/command-line/program.ts';
+import type { CodedError } from '#base/errors.ts';
 import { program } from '#certs-tool/program.ts';
-import { exitCodeOf } from '#command-line/exit-code.ts';
-import { throwUsageErrors, toCodedError } from '#command-line/program.ts';
-import type { CodedError } from '#errors.ts';
 import { temporaryDirectory } from './fixture.ts';
 
 export interface RunResult {

@@ -17,10 +17,10 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { isSealedKey } from '#certs-tool/pki/sealed-key.ts';
-import { certsProgram } from '#test/programs.ts';
-import { issueHostile, namesOf, uriOf } from '#test/tls/hostile-certificates.ts';
-import { pinOf } from '#test/tls/test-pki.ts';
-import { newPrivateKey } from '#tls/build-certificate.ts';
+import { newPrivateKey } from '#security/tls/build-certificate.ts';
+import { issueHostile, namesOf, uriOf } from '#test/security/tls/hostile-certificates.ts';
+import { pinOf } from '#test/security/tls/test-pki.ts';
+import { certsProgram } from '#test/support/programs.ts';
 import {
   cluster,
   createWorkspace,

@@ -16,9 +16,9 @@ import {
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { systemFiles } from '#base/io/file-system.ts';
+import { cryptoRandom } from '#base/io/random.ts';
 import { createDirectoryAtomically, createTextWriter } from '#cli/atomic-directory.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
 
 const effects = { files: systemFiles, random: cryptoRandom };
 
@@ -45,10 +45,10 @@ const startBlockedCreator = async (t: TestContext, root: string) => {
   const text = `
     import { readFile } from 'node:fs/promises';
     import { createDirectoryAtomically, createTextWriter } from ${moduleUrl('cli/atomic-directory.ts')};
-    import { systemFiles } from ${moduleUrl('io/file-system.ts')};
-    import { cryptoRandom } from ${moduleUrl('io/random.ts')};
+    import { systemFiles } from ${moduleUrl('base/io/file-system.ts')};
+    import { cryptoRandom } from ${moduleUrl('base/io/random.ts')};
     const effects = { files: systemFiles, random: cryptoRandom };
-    await readFile(new URL(${moduleUrl('io/random.ts')}));
+    await readFile(new URL(${moduleUrl('base/io/random.ts')}));
     createDirectoryAtomically(${JSON.stringify(root)}, effects, (directory) => {
       createTextWriter(effects)(directory + '/ca.key', 'secret');
       process.stdout.write('inside');

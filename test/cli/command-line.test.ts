@@ -5,11 +5,11 @@ import { spawn, spawnSync } from 'node:child_process';
 import { existsSync, openSync } from 'node:fs';
 import { test } from 'node:test';
 import { Command, type CommandUnknownOpts } from '@commander-js/extra-typings';
+import { throwUsageErrors } from '#base/command-line/program.ts';
+import { CodedError } from '#base/errors.ts';
 import { commands } from '#cli/commands.ts';
-import { throwUsageErrors } from '#command-line/program.ts';
-import { CodedError } from '#errors.ts';
 import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
-import { stockadeProgram } from '../programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 
 const options = ['--disable-warning=ExperimentalWarning', stockadeProgram];
 const environment = { PATH: '/usr/bin:/bin' };

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
+import { CodedError } from '#base/errors.ts';
 import { parseMoment } from '#cli/backups/store-options.ts';
 import { tokenCommand } from '#cli/users/token-commands.ts';
 import { parsePermissions } from '#cli/users/user-options.ts';
-import { CodedError } from '#errors.ts';
 import { configWith } from '#test/config/support.ts';
 
 const hasHint = (pattern: RegExp) => (error: unknown) =>

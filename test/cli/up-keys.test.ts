@@ -5,17 +5,17 @@ import { createPublicKey } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { bcryptCostMin } from '#auth/credentials.ts';
+import { systemEffects } from '#base/io/effects.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { ensureDirectory } from '#certs-tool/files.ts';
 import { issueCertificate } from '#certs-tool/pki/authority.ts';
 import { parseHolder } from '#certs-tool/pki/holder.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
-import { systemEffects } from '#io/effects.ts';
+import { bcryptCostMin } from '#security/auth/credentials.ts';
+import { newPrivateKey } from '#security/tls/build-certificate.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { handshake, listen } from '#test/tls/handshakes.ts';
-import { newPrivateKey } from '#tls/build-certificate.ts';
+import { handshake, listen } from '#test/security/tls/handshakes.ts';
 
 const prepare = (t: TestContext, hosts: string[] = []) => {
   const project = temporaryDirectory(t);

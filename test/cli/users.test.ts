@@ -8,12 +8,12 @@ import { join } from 'node:path';
 import { mock, type TestContext, test } from 'node:test';
 import { Command } from '@commander-js/extra-typings';
 import { compareSync } from 'bcryptjs';
-import { parseAuthFile } from '#auth/auth-file.ts';
-import { hashPassword } from '#auth/hash-password.ts';
+import { exitCodeOf } from '#base/command-line/exit-code.ts';
+import { throwUsageErrors } from '#base/command-line/program.ts';
+import { CodedError } from '#base/errors.ts';
 import { commands } from '#cli/commands.ts';
-import { exitCodeOf } from '#command-line/exit-code.ts';
-import { throwUsageErrors } from '#command-line/program.ts';
-import { CodedError } from '#errors.ts';
+import { parseAuthFile } from '#security/auth/auth-file.ts';
+import { hashPassword } from '#security/auth/hash-password.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { timeoutMs } from '#test/e2e/support/cluster.ts';
 
@@ -423,7 +423,7 @@ code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
 sys.stdout.buffer.write(shown + b'|exit %d' % code)
 `;
 
-import { stockadeProgram } from '../programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 
 test(
   'a terminal prompts for the password twice and never echoes it',

@@ -2,14 +2,14 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
+import { CodedError } from '#base/errors.ts';
+import { version } from '#base/version.ts';
 import {
   type ConfigSources,
   formatAddress,
   parseConfig,
   unknownVariables,
 } from '#config/config.ts';
-import { CodedError } from '#errors.ts';
-import { version } from '#version.ts';
 import { minimalYaml } from './support.ts';
 
 const sources = (overrides: Partial<ConfigSources> = {}): ConfigSources => ({

@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { join } from 'node:path';
-import { hashPassword } from '#auth/hash-password.ts';
+import { hashPassword } from '#security/auth/hash-password.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import { type HttpResponse, type RequestOptions, sendRequest } from '#test/e2e/support/request.ts';

@@ -6,7 +6,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
-import { hashPassword } from '#auth/hash-password.ts';
+import { hashPassword } from '#security/auth/hash-password.ts';
 import {
   openTestApiServer,
   type TestApiServer,

@@ -14,12 +14,12 @@ import {
   type TLSSocket,
 } from 'node:tls';
 import { gunzipSync } from 'node:zlib';
-import { nodeNameFrom } from '#identity/names.ts';
-import { identifyUser } from '#tls/peer-identity.ts';
-import { boundServer } from '#tls/secure-context.ts';
-import { httpsServerOptions } from '#tls/tls-options.ts';
-import { openPeerListener } from '#transport/peer-listener.ts';
-import { cluster, materialOf, openNode, until } from '../transport/nodes.ts';
+import { nodeNameFrom } from '#base/identity/names.ts';
+import { openPeerListener } from '#replication/transport/peer-listener.ts';
+import { identifyUser } from '#security/tls/peer-identity.ts';
+import { boundServer } from '#security/tls/secure-context.ts';
+import { httpsServerOptions } from '#security/tls/tls-options.ts';
+import { cluster, materialOf, openNode, until } from '#test/replication/transport/nodes.ts';
 
 interface LimboCase {
   readonly id: string;

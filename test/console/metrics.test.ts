@@ -1,10 +1,10 @@
 // The console's charts read what the server's metrics write.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { formatMetrics } from '#base/telemetry/exposition.ts';
+import { families } from '#base/telemetry/families.ts';
+import { Histogram } from '#base/telemetry/histogram.ts';
 import { histogramFrom, histogramSince, quantileMs, totalOf } from '#console/api/metrics.ts';
-import { formatMetrics } from '#telemetry/exposition.ts';
-import { families } from '#telemetry/families.ts';
-import { Histogram } from '#telemetry/histogram.ts';
 
 test('rates and quantiles count only SQL requests between two readings', () => {
   const routes = new Map(

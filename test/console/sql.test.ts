@@ -28,7 +28,7 @@ import {
   type Value,
   valueFrom,
 } from '#console/sql/values.ts';
-import { tokensOf } from '#sql/tokenizer.ts';
+import { tokensOf } from '#db/sql/tokenizer.ts';
 
 const open = (script = '') => {
   const database = new DatabaseSync(':memory:', { readBigInts: true, returnArrays: true });

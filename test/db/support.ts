@@ -5,6 +5,10 @@ import { createHash } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { CodedError } from '#base/errors.ts';
+import { type Clock, systemClock } from '#base/io/clock.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { cryptoRandom } from '#base/io/random.ts';
 import { openReader, type Reader, type ReadRequest } from '#db/reader/sqlite-reader.ts';
 import { openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
 import type {
@@ -14,10 +18,6 @@ import type {
   TicketedRequest,
   Writer,
 } from '#db/writer/writer.ts';
-import { CodedError } from '#errors.ts';
-import { type Clock, systemClock } from '#io/clock.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
 import type { Command, Idempotency, Interactive, Statement, Value } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';

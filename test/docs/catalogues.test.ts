@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { errorDescriptions } from '#errors.ts';
+import { errorDescriptions } from '#base/errors.ts';
 
 const page = (name: string): string =>
   readFileSync(join(import.meta.dirname, '..', '..', 'docs', name), 'utf8');
@@ -21,7 +21,7 @@ const rowsOf = (text: string): readonly (readonly string[])[] =>
     )
     .map(([name = '', ...cells]) => [name.replaceAll('`', ''), ...cells]);
 
-test('docs/reference/errors.md lists every code of src/errors.ts once, with its description', () => {
+test('docs/reference/errors.md lists every code of src/base/errors.ts once, with its description', () => {
   const rows = rowsOf(page('reference/errors.md'));
   assert.deepEqual(
     rows.map(([code, , description]) => [code, description]),

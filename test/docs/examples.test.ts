@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { parseYaml } from '#base/io/yaml-text.ts';
 import { parseConfig } from '#config/config.ts';
-import { parseYaml } from '#io/yaml-text.ts';
 
 const example = (name: string): string =>
   readFileSync(join(import.meta.dirname, '..', '..', 'config', name), 'utf8');

@@ -4,9 +4,9 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { errorDescriptions } from '#errors.ts';
-import { parseYaml } from '#io/yaml-text.ts';
-import { families } from '#telemetry/families.ts';
+import { errorDescriptions } from '#base/errors.ts';
+import { parseYaml } from '#base/io/yaml-text.ts';
+import { families } from '#base/telemetry/families.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
 
 const config = join(import.meta.dirname, '..', '..', 'config');

@@ -4,13 +4,13 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import type { CommandUnknownOpts } from '@commander-js/extra-typings';
+import type { Keywords } from '#base/json/schema.ts';
+import * as limits from '#base/limits.ts';
+import { families } from '#base/telemetry/families.ts';
 import { commands } from '#cli/commands.ts';
 import { belongsToCluster } from '#config/scopes.ts';
 import type { Setting } from '#config/setting.ts';
 import { sections, settings } from '#config/settings.ts';
-import type { Keywords } from '#json/schema.ts';
-import * as limits from '#limits.ts';
-import { families } from '#telemetry/families.ts';
 
 const marker = '<!-- Generated from here on by test/docs/reference.test.ts. Do not edit. -->\n';
 

@@ -4,11 +4,11 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { Ajv } from 'ajv';
-import { authFileSchema } from '#auth/auth-file-schema.ts';
+import { parseYaml } from '#base/io/yaml-text.ts';
+import { sizePattern } from '#base/text/size.ts';
 import { isSize, type Section, Setting } from '#config/setting.ts';
 import { sections } from '#config/settings.ts';
-import { parseYaml } from '#io/yaml-text.ts';
-import { sizePattern } from '#text/size.ts';
+import { authFileSchema } from '#security/auth/auth-file-schema.ts';
 
 const fileIn = (name: string): URL => new URL(`../../config/${name}`, import.meta.url);
 const read = (name: string): string => readFileSync(fileIn(name), 'utf8');

@@ -7,10 +7,14 @@ import { test } from 'node:test';
 
 const root = join(import.meta.dirname, '..', '..');
 
-test('docs/THREATS.md is up to date: node tools/threats.mjs', () => {
-  const page = execFileSync(process.execPath, [join(root, 'tools', 'threats.mjs'), '--print'], {
-    encoding: 'utf8',
-  });
+test('docs/THREATS.md is up to date: node tools/generate/threats.mjs', () => {
+  const page = execFileSync(
+    process.execPath,
+    [join(root, 'tools/generate/threats.mjs'), '--print'],
+    {
+      encoding: 'utf8',
+    },
+  );
   assert.equal(readFileSync(join(root, 'docs', 'THREATS.md'), 'utf8'), page);
   assert.doesNotMatch(page, /\*\*no test/);
 });

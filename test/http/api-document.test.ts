@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { Validator } from '@seriousme/openapi-schema-validator';
 import Database from 'better-sqlite3';
-import { CodedError, type ErrorCode } from '#errors.ts';
+import { CodedError, type ErrorCode } from '#base/errors.ts';
 import { statusOf } from '#http/error-response.ts';
 import { errorsByStatus, pluginErrors } from '#http/openapi/route-errors.ts';
 import { isBodyless } from '#http/plugins/bodies.ts';

@@ -10,13 +10,13 @@ import { join } from 'node:path';
 import { Duplex } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
-import type { UserField } from '#identity/certificate-uri.ts';
-import { userNameFrom } from '#identity/names.ts';
+import type { UserField } from '#base/identity/certificate-uri.ts';
+import { userNameFrom } from '#base/identity/names.ts';
+import { identifyUser } from '#security/tls/peer-identity.ts';
+import { httpsServerOptions } from '#security/tls/tls-options.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
-import { opensslPki } from '#test/tls/openssl-pki.ts';
-import { createAuthority, issueUser } from '#test/tls/test-pki.ts';
-import { identifyUser } from '#tls/peer-identity.ts';
-import { httpsServerOptions } from '#tls/tls-options.ts';
+import { opensslPki } from '#test/security/tls/openssl-pki.ts';
+import { createAuthority, issueUser } from '#test/security/tls/test-pki.ts';
 import {
   basic,
   openTestApiServer,

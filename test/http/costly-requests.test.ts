@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import { prettyJson } from '#http/go-json.ts';
 import { firstPlaceholder, withPlaceholders } from '#http/json-scan.ts';
 import { WriteQueue } from '#http/queue/write-queue.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { CodedError, type ErrorCode, errorDescriptions } from '#errors.ts';
+import { CodedError, type ErrorCode, errorDescriptions } from '#base/errors.ts';
 import { errorResponseFrom, renderErrorBody, statusOf } from '#http/error-response.ts';
 
 test('response statuses match docs/reference/errors.md', () => {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { text as readText } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { connect } from 'node:tls';
-import { headerBytesMax } from '#limits.ts';
+import { headerBytesMax } from '#base/limits.ts';
 import { eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
 import { metricOf, openTcp } from './raw-client.ts';
 import {

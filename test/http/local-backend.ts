@@ -2,9 +2,13 @@
 // Tests set its fields to simulate a follower, a missing leader or a refusal.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { UsersReply } from '#auth/auth-file-watcher.ts';
 import { openBackup } from '#backup/backup-process.ts';
 import { openLoad } from '#backup/load/load-process.ts';
+import { systemClock } from '#base/io/clock.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { cryptoRandom } from '#base/io/random.ts';
+import type { Sample } from '#base/telemetry/exposition.ts';
+import { sumStatistics } from '#base/telemetry/statement-statistics.ts';
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { ReaderConnections } from '#db/reader/reader-connections.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
@@ -12,17 +16,13 @@ import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
 import type { ApiServer } from '#http/api-server.ts';
 import type { Backend, NodeView, RunningQuery } from '#http/backend.ts';
 import type { KillResult } from '#http/service/running-requests.ts';
-import { systemClock } from '#io/clock.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
 import type { BackendRefusal, ClusterNode } from '#protocol/backend.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward.ts';
 import { atOnce } from '#protocol/sliced.ts';
 import { refused } from '#protocol/write-request.ts';
-import type { Sample } from '#telemetry/exposition.ts';
-import { sumStatistics } from '#telemetry/statement-statistics.ts';
-import { LeaderTransactions } from '#transactions/transactions.ts';
+import { LeaderTransactions } from '#replication/transactions/transactions.ts';
+import type { UsersReply } from '#security/auth/auth-file-watcher.ts';
 import { captureSettings } from '../db/support.ts';
 import { openLocalWrites } from './local-writes.ts';
 

@@ -2,6 +2,8 @@
 // proposed in the next turn of the event loop, and the writer cannot be killed.
 
 import assert from 'node:assert/strict';
+import { cryptoRandom } from '#base/io/random.ts';
+import type { WriterSupervisorEvents } from '#db/workers/writer/writer-supervisor.ts';
 import type {
   AppliedBatch,
   HeldBegin,
@@ -10,11 +12,9 @@ import type {
   WriteBatch,
   Writer,
 } from '#db/writer/writer.ts';
-import { cryptoRandom } from '#io/random.ts';
 import { logIndex, term } from '#raft/types.ts';
 import { WritePath, type WritePathOptions } from '#replication/write-path.ts';
 import { createDriver } from '#test/replication/events.ts';
-import type { WriterSupervisorEvents } from '#workers/writer/writer-supervisor.ts';
 
 /** `onApplied` is called before a batch's responses are sent. */
 export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch) => void) => {

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { statementsFromJson, statementsFromTextBody } from '#http/parse-request.ts';
 import type { Sql, Statement, Value } from '#protocol/command.ts';
 import { atOnce } from '#protocol/sliced.ts';
-import { fc } from '#test/seeded-fast-check.ts';
+import { fc } from '#test/support/seeded-fast-check.ts';
 
 const parse = (body: string | Buffer): Sql => {
   const result = atOnce(statementsFromJson(Buffer.from(body)));

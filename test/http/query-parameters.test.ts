@@ -1,10 +1,10 @@
 // Query strings, and Go-compatible durations and JSON formatting.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { formatGoDuration, parseGoDurationMs } from '#base/text/duration.ts';
 import { goJsonString, prettyJson } from '#http/go-json.ts';
 import { parametersFrom, parseQuery, type QueryParameters } from '#http/query-parameters.ts';
-import { fc } from '#test/seeded-fast-check.ts';
-import { formatGoDuration, parseGoDurationMs } from '#text/duration.ts';
+import { fc } from '#test/support/seeded-fast-check.ts';
 import { jsonOf, openTestApiServer, type TestApiServer } from './test-api-server.ts';
 
 const read = (query: string): QueryParameters => parametersFrom(parseQuery(query));

@@ -1,9 +1,9 @@
 // The routes that the application registers, for tests that cover all of them.
 import fastify, { type FastifyContextConfig } from 'fastify';
-import type { Permission } from '#auth/principal.ts';
 import { registerRoutes } from '#http/app.ts';
 import { registerOpenApi } from '#http/openapi/document.ts';
 import { registerSchemas } from '#http/plugins/schemas.ts';
+import type { Permission } from '#security/auth/principal.ts';
 
 const app = fastify({ exposeHeadRoutes: false, pluginTimeout: 0 });
 registerSchemas(app);

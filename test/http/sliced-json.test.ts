@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { statementsFromJson } from '#http/parse-request.ts';
 import { JsonLimitError, jsonPieceLength, parseJsonSliced } from '#http/sliced-json.ts';
 import { atOnce } from '#protocol/sliced.ts';
-import { fc } from '#test/seeded-fast-check.ts';
+import { fc } from '#test/support/seeded-fast-check.ts';
 
 const parse = (text: string): unknown => atOnce(parseJsonSliced(text));
 

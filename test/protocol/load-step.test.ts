@@ -1,7 +1,7 @@
 // The LoadStep codec, and distinguishing load steps from commands.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { commandKindOf } from '#protocol/command-kind.ts';

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { InvariantError } from '#invariant.ts';
-import { commandStatementsMax, parametersMax, statementBytesMax } from '#limits.ts';
+import { InvariantError } from '#base/invariant.ts';
+import { commandStatementsMax, parametersMax, statementBytesMax } from '#base/limits.ts';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { Command, Value } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';

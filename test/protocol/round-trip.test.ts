@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { Command, Value } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
@@ -16,7 +16,7 @@ import {
 } from '#protocol/forward.ts';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { atOnce } from '#protocol/sliced.ts';
-import { fc } from '#test/seeded-fast-check.ts';
+import { fc } from '#test/support/seeded-fast-check.ts';
 
 const values: readonly Value[] = [
   null,

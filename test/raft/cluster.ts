@@ -1,5 +1,5 @@
 // A deterministic in-memory cluster. Tests drive every tick, delivery, partition and crash.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import type { Message } from '#raft/message.ts';
 import type { RaftOptions } from '#raft/raft-state.ts';
 import type { Alarm, ReadState, Ready, SnapshotRequest } from '#raft/ready.ts';

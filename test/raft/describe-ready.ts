@@ -1,5 +1,5 @@
 // Formats messages and Readys for golden transcripts and simulator traces.
-import { unreachable } from '#invariant.ts';
+import { unreachable } from '#base/invariant.ts';
 import { describeMembership } from '#raft/describe.ts';
 import type { Message } from '#raft/message.ts';
 import type { Ready } from '#raft/ready.ts';

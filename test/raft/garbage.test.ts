@@ -2,7 +2,7 @@
 // no effect.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { InvariantError } from '#invariant.ts';
+import { InvariantError } from '#base/invariant.ts';
 import type { Message } from '#raft/message.ts';
 import { type Entry, logIndex, type NodeId, nodeId, term } from '#raft/types.ts';
 import { a, b, contentsWith, createLoneNode, entriesOf, type LoneNode } from './lone-node.ts';

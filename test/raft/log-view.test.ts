@@ -1,7 +1,7 @@
 // Compares the log view with a plain list of entries.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { InvariantError } from '#invariant.ts';
+import { InvariantError } from '#base/invariant.ts';
 import { cachedEntriesMax } from '#raft/limits.ts';
 import { createLogView, entryBytes, type LogView } from '#raft/log-view.ts';
 import { type Entry, logIndex, term } from '#raft/types.ts';

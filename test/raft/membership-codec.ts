@@ -1,5 +1,5 @@
 // A JSON encoding of configuration entries, for tests.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import type { ConfigurationCodec, Membership } from '#raft/membership.ts';
 import { type NodeId, nodeId } from '#raft/types.ts';
 

@@ -1,5 +1,5 @@
 // An in-memory Raft log. Batches become durable in order, and a crash drops unsynced ones.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import type { TermRange } from '#raft/term-ranges.ts';
 import {
   type Entry,

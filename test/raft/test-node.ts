@@ -1,6 +1,6 @@
 // An in-memory node: the core, a disk, a database and a driver that follows the contract in
 // ready.ts. Used by unit tests, transcripts and the simulator.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { emptyMembership } from '#raft/configuration.ts';
 import type { ConfigurationCodec, Membership } from '#raft/membership.ts';
 import type { Message } from '#raft/message.ts';

@@ -18,7 +18,7 @@
 //   compact A INDEX                  compact A's log
 //   snapshot A                       send the snapshot that A last requested
 //   status                           print one line per node
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { describeMembership } from '#raft/describe.ts';
 import type { MembershipChange } from '#raft/membership.ts';
 import type { Message } from '#raft/message.ts';

@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { writerBytesInFlightMax, writerFramesInFlightMax } from '#base/limits.ts';
 import type { AppliedBatch, CommittedEntry } from '#db/writer/writer.ts';
-import { writerBytesInFlightMax, writerFramesInFlightMax } from '#limits.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
 import { type Entry, logIndex, term } from '#raft/types.ts';

@@ -1,9 +1,9 @@
 // Tracking of the committed and the latest cluster record, including log truncation.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { nodeNameFrom, storeIdFrom } from '#base/identity/names.ts';
 import { Members } from '#cluster/membership/members.ts';
 import { withoutMember } from '#cluster/membership/membership-records.ts';
-import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';

@@ -1,8 +1,8 @@
 // Scheduling, debt and blocked SQL in the write queue, and the watchdog's limits.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { Watchdog } from '#db/workers/writer/watchdog.ts';
 import { FairQueue, type PendingWrite } from '#replication/fair-queue.ts';
-import { Watchdog } from '#workers/writer/watchdog.ts';
 
 const limit = { ms: 5000, name: 'db.writeTimeoutMs' };
 

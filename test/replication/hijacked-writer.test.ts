@@ -1,18 +1,18 @@
 // Real writers of two real nodes send forged replies.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { systemFiles } from '#base/io/file-system.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { systemFiles } from '#io/file-system.ts';
+import type { ReportedExecution } from '#db/workers/writer/reported-result.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { entryBytesMax } from '#protocol/entry-data.ts';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { logIndex } from '#raft/types.ts';
+import { type Forgery, hijack } from '#test/base/ipc/hijack.ts';
 import { commandEntry } from '#test/db/support.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
-import { type Forgery, hijack } from '#test/ipc/hijack.ts';
 import { openNodePair } from '#test/server/node-pair.ts';
-import type { ReportedExecution } from '#workers/writer/reported-result.ts';
 
 const has = (value: unknown, field: string): value is object =>
   typeof value === 'object' && value !== null && field in value;

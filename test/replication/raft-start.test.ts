@@ -1,9 +1,9 @@
 // Detecting a truncated log, or a forged position, from the database's last entry.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { RecoveredLog } from '#log/durable-log.ts';
 import { noBytes } from '#protocol/protobuf.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
+import type { RecoveredLog } from '#replication/raft-log/durable-log.ts';
 import { requireLogCoversDatabase } from '#replication/raft-start.ts';
 
 interface Start {

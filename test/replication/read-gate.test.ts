@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { visibleWaitMs } from '#limits.ts';
+import { visibleWaitMs } from '#base/limits.ts';
 import { logIndex } from '#raft/types.ts';
 import { ReadGate } from '#replication/read-gate.ts';
 import { NodeState, type NodeStateOptions } from '#server/node-state.ts';

@@ -1,8 +1,8 @@
 // Leader tasks whose time the test controls.
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { Alarms } from '#base/telemetry/alarms.ts';
+import { createLogger } from '#base/telemetry/logger.ts';
 import { LeaderTasks } from '#replication/leader-tasks.ts';
-import { Alarms } from '#telemetry/alarms.ts';
-import { createLogger } from '#telemetry/logger.ts';
 
 export const createTasks = (time = { nowMs: 0 }) => {
   const clock = { monotonicMs: () => time.nowMs, wallMs: () => time.nowMs };

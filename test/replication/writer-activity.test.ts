@@ -1,7 +1,7 @@
 // Telling a writer that is slow from one that hangs.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ProcessActivity } from '#io/proc.ts';
+import type { ProcessActivity } from '#base/io/proc.ts';
 import { WriterActivity, type WriterSample } from '#replication/writer-activity.ts';
 
 const asleep: ProcessActivity = { pid: 1, cpuMs: 0, waits: 0, isRunnable: false };

@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type TestContext, test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
-import { newToken } from '#auth/credentials.ts';
-import { hashPassword } from '#auth/hash-password.ts';
-import { cryptoRandom } from '#io/random.ts';
+import { cryptoRandom } from '#base/io/random.ts';
+import { newToken } from '#security/auth/credentials.ts';
+import { hashPassword } from '#security/auth/hash-password.ts';
 import { queueDefaults } from '#test/config/support.ts';
 import { codesOf, execute } from '#test/http/hrana/client.ts';
 import {

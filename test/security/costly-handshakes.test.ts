@@ -5,18 +5,18 @@ import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type ConnectionOptions, connect, createServer } from 'node:tls';
-import { nodeNameFrom } from '#identity/names.ts';
+import { nodeNameFrom } from '#base/identity/names.ts';
+import { httpsServerOptions } from '#security/tls/tls-options.ts';
 import { getRequest, RawClient } from '#test/http/raw-client.ts';
 import { testCertificate } from '#test/http/test-api-server.ts';
+import { openNode, until } from '#test/replication/transport/nodes.ts';
 import {
   chainShapes,
   handshakeWays,
   holdHandshake,
   presenting,
   updateKeys,
-} from '#test/tls/costly-handshakes.ts';
-import { openNode, until } from '#test/transport/nodes.ts';
-import { httpsServerOptions } from '#tls/tls-options.ts';
+} from '#test/security/tls/costly-handshakes.ts';
 import { openApi, ports } from './ports.ts';
 
 const tooLarge = /exceeds 16384 bytes.*tls\.chainBytes/;

@@ -5,17 +5,17 @@ import { X509Certificate } from 'node:crypto';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import { createServer as createTls, type TlsOptions } from 'node:tls';
+import { nodeNameFrom } from '#base/identity/names.ts';
 import { joinCluster } from '#cluster/join/join-client.ts';
 import { encodeOffer, joinFrame } from '#cluster/join/join-messages.ts';
-import { nodeNameFrom } from '#identity/names.ts';
+import { frameOf } from '#replication/transport/frame-link.ts';
+import { newPrivateKey } from '#security/tls/build-certificate.ts';
+import { keyPinOf } from '#security/tls/certificate.ts';
+import { selfSignedCertificate } from '#security/tls/self-signed-certificate.ts';
 import { createClaim } from '#test/e2e/support/hostile-joining-node.ts';
-import { oidClientAuth, oidServerAuth } from '#test/tls/der.ts';
-import { cluster } from '#test/tls/hostile-certificates.ts';
-import { openNode, peerCa, until } from '#test/transport/nodes.ts';
-import { newPrivateKey } from '#tls/build-certificate.ts';
-import { keyPinOf } from '#tls/certificate.ts';
-import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
-import { frameOf } from '#transport/frame-link.ts';
+import { openNode, peerCa, until } from '#test/replication/transport/nodes.ts';
+import { oidClientAuth, oidServerAuth } from '#test/security/tls/der.ts';
+import { cluster } from '#test/security/tls/hostile-certificates.ts';
 import { hostileLeaves, issue, nodeBase } from './hostile-leaves.ts';
 
 /** A kind of outgoing connection. */

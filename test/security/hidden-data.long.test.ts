@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { constants } from 'node:sqlite';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { TableRules } from '#auth/table-rules.ts';
+import { messageOf } from '#base/errors.ts';
 import { Authorizer } from '#db/authorizer/authorizer.ts';
 import { type AuthorizerCall, SchemaDb } from '#db/authorizer/schema-database.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
-import { messageOf } from '#errors.ts';
-import { isFullSize } from '#test/full-size.ts';
-import { fc } from '#test/seeded-fast-check.ts';
+import { TableRules } from '#security/auth/table-rules.ts';
+import { isFullSize } from '#test/support/full-size.ts';
+import { fc } from '#test/support/seeded-fast-check.ts';
 import {
   barrier,
   rowsOfEach,

@@ -1,6 +1,9 @@
 // Leaf certificates with one defect each, for testing all listeners and dialers.
 
-import { nodeNameFrom } from '#identity/names.ts';
+import { nodeNameFrom } from '#base/identity/names.ts';
+import { newPrivateKey } from '#security/tls/build-certificate.ts';
+import { selfSignedCertificate } from '#security/tls/self-signed-certificate.ts';
+import { peerCa } from '#test/replication/transport/nodes.ts';
 import {
   bitString,
   type DerValue,
@@ -11,10 +14,8 @@ import {
   oidKeyUsage,
   oidServerAuth,
   sequence,
-} from '#test/tls/der.ts';
-import { createAuthority } from '#test/tls/test-pki.ts';
-import { newPrivateKey } from '#tls/build-certificate.ts';
-import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
+} from '#test/security/tls/der.ts';
+import { createAuthority } from '#test/security/tls/test-pki.ts';
 import {
   type Changes,
   cluster,
@@ -24,8 +25,7 @@ import {
   namesOf,
   uriOf,
   urisOf,
-} from '../tls/hostile-certificates.ts';
-import { peerCa } from '../transport/nodes.ts';
+} from './tls/hostile-certificates.ts';
 
 export const clientCa = createAuthority({ kind: 'client', cluster });
 

@@ -2,11 +2,11 @@
 // the permissions of the authenticated user.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { newToken } from '#auth/credentials.ts';
-import { type Permission, permissionNames } from '#auth/principal.ts';
-import { nodeNameFrom, userNameFrom } from '#identity/names.ts';
-import { cryptoRandom } from '#io/random.ts';
-import { isFullSize } from '#test/full-size.ts';
+import { nodeNameFrom, userNameFrom } from '#base/identity/names.ts';
+import { cryptoRandom } from '#base/io/random.ts';
+import { newToken } from '#security/auth/credentials.ts';
+import { type Permission, permissionNames } from '#security/auth/principal.ts';
+import { identifyUser } from '#security/tls/peer-identity.ts';
 import { type RouteInfo, routes } from '#test/http/route-list.ts';
 import {
   openTestApiServer,
@@ -18,8 +18,8 @@ import {
   testCluster,
   testUsers,
 } from '#test/http/test-api-server.ts';
-import { createAuthority, issueNode, issueUser } from '#test/tls/test-pki.ts';
-import { identifyUser } from '#tls/peer-identity.ts';
+import { createAuthority, issueNode, issueUser } from '#test/security/tls/test-pki.ts';
+import { isFullSize } from '#test/support/full-size.ts';
 
 interface Identity {
   readonly kind: string;

@@ -1,8 +1,8 @@
 // Tables that a statement reaches without naming them, and statements that stop all writes.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { newToken } from '#auth/credentials.ts';
-import { cryptoRandom } from '#io/random.ts';
+import { cryptoRandom } from '#base/io/random.ts';
+import { newToken } from '#security/auth/credentials.ts';
 import { batch, codesOf, HranaClient } from '#test/http/hrana/client.ts';
 import { openTestApiServer, testUsers } from '#test/http/test-api-server.ts';
 

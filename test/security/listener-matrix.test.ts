@@ -9,13 +9,12 @@ import { openJoinListener } from '#cluster/join/join-listener.ts';
 import { joinFrame } from '#cluster/join/join-messages.ts';
 import { parseConfig } from '#config/config.ts';
 import { settings } from '#config/settings.ts';
+import { identifyUser } from '#security/tls/peer-identity.ts';
+import { httpsServerOptions } from '#security/tls/tls-options.ts';
 import { timeoutMs } from '#test/e2e/support/cluster.ts';
-import { issueHttps } from '#test/tls/test-pki.ts';
-import { identifyUser } from '#tls/peer-identity.ts';
-import { httpsServerOptions } from '#tls/tls-options.ts';
-import { cluster, type Leaf, namesOf, uriOf } from '../tls/hostile-certificates.ts';
-import { dialAs } from '../transport/fake-peer.ts';
-import { openNode, peerCa, until } from '../transport/nodes.ts';
+import { dialAs } from '#test/replication/transport/fake-peer.ts';
+import { openNode, peerCa, until } from '#test/replication/transport/nodes.ts';
+import { issueHttps } from '#test/security/tls/test-pki.ts';
 import {
   clientCa,
   hostileLeaves,
@@ -24,6 +23,7 @@ import {
   nodeBase,
   userBase,
 } from './hostile-leaves.ts';
+import { cluster, type Leaf, namesOf, uriOf } from './tls/hostile-certificates.ts';
 
 /** Disables local restrictions, as an attacker would. */
 const tlsOptionsFor = ({ certificate, key }: Leaf): ConnectionOptions => ({

@@ -4,10 +4,10 @@ import assert from 'node:assert/strict';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { test } from 'node:test';
 import { connect as connectSecure } from 'node:tls';
-import type { Random } from '#io/random.ts';
+import type { Random } from '#base/io/random.ts';
+import { peerDialOptions } from '#security/tls/tls-options.ts';
+import { seededRandom } from '#test/base/io/seeded-random.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
-import { seededRandom } from '#test/io/seeded-random.ts';
-import { peerDialOptions } from '#tls/tls-options.ts';
 import {
   closeAll,
   connectAll,
@@ -15,7 +15,7 @@ import {
   materialOf,
   openNode,
   until,
-} from '../transport/nodes.ts';
+} from '#test/replication/transport/nodes.ts';
 
 const seed = 20_261_125;
 const mutantCount = 300;

@@ -4,11 +4,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { identifyUser } from '#security/tls/peer-identity.ts';
+import { httpsServerOptions } from '#security/tls/tls-options.ts';
 import { openTestApiServer, testCertificate } from '#test/http/test-api-server.ts';
-import { opensslPki } from '#test/tls/openssl-pki.ts';
-import { closeAll, cluster, openNode, until } from '#test/transport/nodes.ts';
-import { identifyUser } from '#tls/peer-identity.ts';
-import { httpsServerOptions } from '#tls/tls-options.ts';
+import { closeAll, cluster, openNode, until } from '#test/replication/transport/nodes.ts';
+import { opensslPki } from '#test/security/tls/openssl-pki.ts';
 
 test('DOS-15 nodes and users connect with three RSA 4096 certificates', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-pki-'));

@@ -5,13 +5,13 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import { connect, createServer } from 'node:tls';
-import { nodeNameFrom } from '#identity/names.ts';
-import { handshakeTimeoutMs } from '#limits.ts';
+import { nodeNameFrom } from '#base/identity/names.ts';
+import { handshakeTimeoutMs } from '#base/limits.ts';
+import { frameKind } from '#replication/transport/frame-kind.ts';
+import { peerServerOptions } from '#security/tls/tls-options.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
-import { peerServerOptions } from '#tls/tls-options.ts';
-import { frameKind } from '#transport/frame-kind.ts';
-import { fakePeerOn } from '../transport/fake-peer.ts';
-import { frozenClock, materialOf, openNode, until } from '../transport/nodes.ts';
+import { fakePeerOn } from '#test/replication/transport/fake-peer.ts';
+import { frozenClock, materialOf, openNode, until } from '#test/replication/transport/nodes.ts';
 
 const blockEventLoop = (): void => {
   const cell = new Int32Array(new SharedArrayBuffer(4));

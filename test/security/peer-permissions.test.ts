@@ -4,6 +4,8 @@
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { type TestContext, test } from 'node:test';
+import { nodeNameFrom } from '#base/identity/names.ts';
+import { ThrottledLog } from '#base/telemetry/throttled-log.ts';
 import {
   Members,
   type PeerRole,
@@ -14,27 +16,29 @@ import { Introductions } from '#cluster/peers/introductions.ts';
 import { PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { isolatedAfterMs, PeerGate } from '#cluster/peers/peer-gate.ts';
 import { EngineFingerprints } from '#cluster/peers/sqlite-versions.ts';
-import { firstTermOf, isReachableTerm, termFloorAt } from '#data-directory/epoch.ts';
-import { nodeNameFrom } from '#identity/names.ts';
+import { firstTermOf, isReachableTerm, termFloorAt } from '#config/data-directory/epoch.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { type MemberRecord, noClusterRecord } from '#protocol/member.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
 import { ClusterRecords } from '#replication/cluster-records.ts';
-import { ThrottledLog } from '#telemetry/throttled-log.ts';
-import { keyPinOf } from '#tls/certificate.ts';
-import { withKeyChange } from '#tls/key-history.ts';
-import { encodeCall, encodeReply } from '#transport/calls.ts';
+import { encodeCall, encodeReply } from '#replication/transport/calls.ts';
 import {
   connectionOf,
   frameKind,
   messageFrameKind,
   type PeerMessage,
-} from '#transport/frame-kind.ts';
-import { encodeRefusal, type Hello } from '#transport/hello.ts';
-import { encodeMessage } from '#transport/message-codec.ts';
-import { encodeSnapshotOffer } from '#transport/snapshot-transfer.ts';
-import type { SnapshotSendResult, Transport, TransportOptions } from '#transport/transport.ts';
-import { dialAs, type FakePeer } from '../transport/fake-peer.ts';
+} from '#replication/transport/frame-kind.ts';
+import { encodeRefusal, type Hello } from '#replication/transport/hello.ts';
+import { encodeMessage } from '#replication/transport/message-codec.ts';
+import { encodeSnapshotOffer } from '#replication/transport/snapshot-transfer.ts';
+import type {
+  SnapshotSendResult,
+  Transport,
+  TransportOptions,
+} from '#replication/transport/transport.ts';
+import { keyPinOf } from '#security/tls/certificate.ts';
+import { withKeyChange } from '#security/tls/key-history.ts';
+import { dialAs, type FakePeer } from '#test/replication/transport/fake-peer.ts';
 import {
   append,
   callTo,
@@ -44,7 +48,7 @@ import {
   openNode,
   storeIdOf,
   until,
-} from '../transport/nodes.ts';
+} from '#test/replication/transport/nodes.ts';
 
 const peerNamed = (name: string) => {
   const material = materialOf(name);

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { openJoinListener } from '#cluster/join/join-listener.ts';
+import { identifyUser } from '#security/tls/peer-identity.ts';
+import { httpsServerOptions } from '#security/tls/tls-options.ts';
 import { openTestApiServer, testCertificate, testCluster } from '#test/http/test-api-server.ts';
-import { materialOf, openNode } from '#test/transport/nodes.ts';
-import { identifyUser } from '#tls/peer-identity.ts';
-import { httpsServerOptions } from '#tls/tls-options.ts';
+import { materialOf, openNode } from '#test/replication/transport/nodes.ts';
 
 export const openApi = async (t: TestContext) => {
   const { cert, key, ca } = testCertificate();

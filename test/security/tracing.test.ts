@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { Agent } from 'node:https';
 import { test } from 'node:test';
-import { idOfToken } from '#auth/credentials.ts';
+import { idOfToken } from '#security/auth/credentials.ts';
 import { queueDefaults } from '#test/config/support.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
 import { newUser } from '#test/e2e/support/token-users.ts';

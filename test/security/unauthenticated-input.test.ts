@@ -12,13 +12,20 @@ import { type AddressInfo, connect as connectTcp, createServer, type Socket } fr
 import { type TestContext, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { connect } from 'node:tls';
+import { messageOf } from '#base/errors.ts';
+import { nodeNameFrom } from '#base/identity/names.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { callsToExpired } from '#cluster/renewal/expired-node.ts';
-import { messageOf } from '#errors.ts';
-import { nodeNameFrom } from '#identity/names.ts';
+import { openNodePort } from '#replication/transport/node-port.ts';
+import { decodePem, keyPinOf } from '#security/tls/certificate.ts';
+import { verifiedChain } from '#security/tls/presented-certificates.ts';
+import { dialTls } from '#security/tls/secure-context.ts';
+import { joinFetchOptions, joinServerOptions, peerDialOptions } from '#security/tls/tls-options.ts';
+import { isPinnedAuthority } from '#security/tls/unverified-certificate.ts';
 import { getRequest, openTls } from '#test/http/raw-client.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
-import { presenting } from '#test/tls/costly-handshakes.ts';
+import { materialOf, openNode, peerCa, until } from '#test/replication/transport/nodes.ts';
+import { presenting } from '#test/security/tls/costly-handshakes.ts';
 import {
   type DerNode,
   derNode,
@@ -27,16 +34,9 @@ import {
   nodeAt,
   parseTree,
   withKey,
-} from '#test/tls/der-tree.ts';
-import { daysFromNow, issueHostile } from '#test/tls/hostile-certificates.ts';
-import { plainRecord, type RawIdentity, RawTls, recordType } from '#test/tls/raw-tls.ts';
-import { materialOf, openNode, peerCa, until } from '#test/transport/nodes.ts';
-import { decodePem, keyPinOf } from '#tls/certificate.ts';
-import { verifiedChain } from '#tls/presented-certificates.ts';
-import { dialTls } from '#tls/secure-context.ts';
-import { joinFetchOptions, joinServerOptions, peerDialOptions } from '#tls/tls-options.ts';
-import { isPinnedAuthority } from '#tls/unverified-certificate.ts';
-import { openNodePort } from '#transport/node-port.ts';
+} from '#test/security/tls/der-tree.ts';
+import { daysFromNow, issueHostile } from '#test/security/tls/hostile-certificates.ts';
+import { plainRecord, type RawIdentity, RawTls, recordType } from '#test/security/tls/raw-tls.ts';
 import { openApi, ports } from './ports.ts';
 
 const host = '127.0.0.1';

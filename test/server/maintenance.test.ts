@@ -1,11 +1,11 @@
 // Scheduling of VACUUM and ANALYZE on the leader.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Sample } from '#base/telemetry/exposition.ts';
+import { maintenanceSamples } from '#db/workers/writer/writer-metrics.ts';
 import type { MaintenanceKind } from '#protocol/maintenance-codec.ts';
 import { Maintenance, maintenanceBytesMax, retryMs } from '#server/maintenance.ts';
-import type { Sample } from '#telemetry/exposition.ts';
 import { createTasks } from '#test/replication/tasks.ts';
-import { maintenanceSamples } from '#workers/writer/writer-metrics.ts';
 
 const dayMs = 86_400_000;
 const noonMs = Date.UTC(2100, 0, 1, 12);

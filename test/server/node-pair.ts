@@ -6,18 +6,20 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { duplexPair } from 'node:stream';
 import type { TestContext } from 'node:test';
-import { bcryptCostMin } from '#auth/credentials.ts';
+import { blockingFiles } from '#base/configured-files/file-group.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { Channel } from '#base/ipc/channel.ts';
+import { frameBytesMax } from '#base/limits.ts';
+import { createLogger } from '#base/telemetry/logger.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
 import { openDiscovery } from '#cluster/discovery/discovery-config.ts';
 import { parseConfig } from '#config/config.ts';
-import { blockingFiles } from '#configured-files/file-group.ts';
-import { readIdentity, readMemberList } from '#data-directory/node-files.ts';
-import { openPeerMaterial } from '#data-directory/tls-material.ts';
-import { systemEffects } from '#io/effects.ts';
-import { Channel } from '#ipc/channel.ts';
-import { frameBytesMax } from '#limits.ts';
+import { readIdentity, readMemberList } from '#config/data-directory/node-files.ts';
+import { openPeerMaterial } from '#config/data-directory/tls-material.ts';
+import { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { WriteReply } from '#protocol/write-request.ts';
+import { bcryptCostMin } from '#security/auth/credentials.ts';
 import {
   createNodeService,
   type NodeService,
@@ -26,10 +28,8 @@ import {
 import { Permits } from '#server/api/permits.ts';
 import { openOutsideFiles } from '#server/outside-files.ts';
 import { openRaftNode } from '#server/raft-node.ts';
-import { createLogger } from '#telemetry/logger.ts';
 import { commandEntry, temporaryDirectory } from '#test/db/support.ts';
 import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
-import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
 const { files } = systemEffects;
 

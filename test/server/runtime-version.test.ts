@@ -1,10 +1,10 @@
 // The pins of Node.js, and how the running version is compared with them.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { pinnedRuntimes } from '#io/platform.ts';
+import { pinnedRuntimes } from '#base/io/platform.ts';
 import { checkRuntime } from '#server/runtime-version.ts';
+import { runtimePackages } from '../../tools/launcher/platform.mjs';
 import { lockedPackage } from '../../tools/package/locked-packages.mjs';
-import { runtimePackages } from '../../tools/platform.mjs';
 
 test('the lock file has the pinned runtime and the native packages of each platform', () => {
   assert.deepEqual(Object.keys(runtimePackages), Object.keys(pinnedRuntimes));

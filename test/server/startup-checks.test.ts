@@ -4,10 +4,10 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { type FileSystem, systemFiles } from '#io/file-system.ts';
+import { type FileSystem, systemFiles } from '#base/io/file-system.ts';
 import { refuseAuthorityKeys } from '#server/startup-checks.ts';
-import { cluster, issueHostile } from '#test/tls/hostile-certificates.ts';
-import { createAuthority } from '#test/tls/test-pki.ts';
+import { cluster, issueHostile } from '#test/security/tls/hostile-certificates.ts';
+import { createAuthority } from '#test/security/tls/test-pki.ts';
 
 test('a CA key next to the certificates is refused, unless this user cannot read it', (context) => {
   const directory = mkdtempSync(join(tmpdir(), 'stockade-keys-'));

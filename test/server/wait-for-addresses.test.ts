@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { exitCodeOf } from '#command-line/exit-code.ts';
-import { systemEffects } from '#io/effects.ts';
+import { exitCodeOf } from '#base/command-line/exit-code.ts';
+import { systemEffects } from '#base/io/effects.ts';
 import { addressWaitMs, waitForListenAddresses } from '#server/wait-for-addresses.ts';
 
 const unit = readFileSync(new URL('../../config/stockade.service', import.meta.url), 'utf8');

@@ -1,10 +1,12 @@
 // Upgrades the simulated cluster from data format 2 to 3, with the real ConfigurationStore. Nodes
 // change their release at a restart, and may go back until they have switched. The database of a
 // switched node reports no configuration. Whatever a node holds must be what the log has committed.
+
+import { dataFormat } from '#base/version.ts';
 import type {
   CommittedConfiguration,
   ConfigurationStorage,
-} from '#data-directory/configuration-file.ts';
+} from '#config/data-directory/configuration-file.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { configurationCodec } from '#protocol/configuration-codec.ts';
 import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';
@@ -19,7 +21,6 @@ import {
 } from '#replication/configuration-store.ts';
 import { planRaftStart, type StartPlan } from '#replication/raft-start.ts';
 import type { Database } from '#test/raft/test-node.ts';
-import { dataFormat } from '#version.ts';
 import { leadersOf } from './disk-faults.ts';
 import { noFaults } from './fault-profile.ts';
 import { crash, maybeCrash, runOnNode, type SimNode } from './sim-node.ts';

@@ -7,9 +7,9 @@
 // disk loses.
 import { membersOf } from '#raft/configuration.ts';
 import type { Membership } from '#raft/membership.ts';
-import { SimulatedDisk } from '#test/log/simulated-disk.ts';
 import { lastIndexOf, termOn } from '#test/raft/memory-disk.ts';
 import { type Database, emptyDatabase } from '#test/raft/test-node.ts';
+import { SimulatedDisk } from '#test/replication/raft-log/simulated-disk.ts';
 import { SimDisk } from './sim-disk.ts';
 import { crash, diskOf, type Incarnation, isIntact, runOnNode, type SimNode } from './sim-node.ts';
 import type { World } from './world.ts';

@@ -51,13 +51,15 @@ const simulatorWith = (seeds: string): Check => ({
 });
 
 const raftTests = testsIn('raft/*', 'conformance/raft/*');
-const logTests = testsIn('log/*');
+const logTests = testsIn('replication/raft-log/*');
 /** Those about the delivery and order of messages. The simulator does not run the transport. */
-const transportTests = testsIn('transport/{calls,frame-link,hostile-peers,snapshots,links}');
+const transportTests = testsIn(
+  'replication/transport/{calls,frame-link,hostile-peers,snapshots,links}',
+);
 
 const testsOf = ({ file }: Mutation): Check => {
   if (file.startsWith('raft/')) return raftTests;
-  return file.startsWith('log/') ? logTests : transportTests;
+  return file.startsWith('replication/raft-log/') ? logTests : transportTests;
 };
 
 /** Ends the program at its first failure. */

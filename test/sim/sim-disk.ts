@@ -1,14 +1,14 @@
 // A simulated node's disk: the real log on a simulated file system. Every recovery is compared byte
 // for byte with an in-memory model.
-import { InvariantError } from '#invariant.ts';
-import type { Random as Bytes } from '#io/random.ts';
-import type { RecoveredLog } from '#log/durable-log.ts';
-import { appendRecords, findPendingEntries } from '#log/log-client.ts';
-import { encodeBatch, type LogRecord } from '#log/log-record.ts';
-import { LogState } from '#log/log-state.ts';
-import { SegmentedLog } from '#log/segmented-log.ts';
+import { InvariantError } from '#base/invariant.ts';
+import type { Random as Bytes } from '#base/io/random.ts';
 import { type Entry, indexAfter, type LogIndex } from '#raft/types.ts';
-import { PowerCut, type SimulatedDisk } from '../log/simulated-disk.ts';
+import type { RecoveredLog } from '#replication/raft-log/durable-log.ts';
+import { appendRecords, findPendingEntries } from '#replication/raft-log/log-client.ts';
+import { encodeBatch, type LogRecord } from '#replication/raft-log/log-record.ts';
+import { LogState } from '#replication/raft-log/log-state.ts';
+import { SegmentedLog } from '#replication/raft-log/segmented-log.ts';
+import { PowerCut, type SimulatedDisk } from '#test/replication/raft-log/simulated-disk.ts';
 import {
   copyOf,
   createMemoryDisk,

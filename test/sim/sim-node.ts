@@ -1,8 +1,9 @@
 // A simulated node: its persistent state and its running process. The process may crash at any side
 // effect, such as a send, a write or an apply.
+
+import { CodedError } from '#base/errors.ts';
+import { systemErrorCode } from '#base/io/file-system.ts';
 import type { RankWatch } from '#cluster/leadership/rank-watch.ts';
-import { CodedError } from '#errors.ts';
-import { systemErrorCode } from '#io/file-system.ts';
 import { configurationCodec } from '#protocol/configuration-codec.ts';
 import type { Message } from '#raft/message.ts';
 import type { Alarm, LoadRequest, ReadState, Ready, SnapshotRequest } from '#raft/ready.ts';
@@ -17,7 +18,7 @@ import {
 } from '#raft/types.ts';
 import { planRaftStart } from '#replication/raft-start.ts';
 import { describeMessage } from '#test/raft/describe-ready.ts';
-import { SimulatedDisk } from '../log/simulated-disk.ts';
+import { SimulatedDisk } from '#test/replication/raft-log/simulated-disk.ts';
 import type { DiskContents } from '../raft/memory-disk.ts';
 import {
   createTestNode,

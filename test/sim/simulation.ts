@@ -1,6 +1,6 @@
 // One deterministic run of real Raft cores in a simulated environment. A phase with faults is
 // followed by one without, in which the cluster must recover.
-import { InvariantError } from '#invariant.ts';
+import { InvariantError } from '#base/invariant.ts';
 import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
 import { createRandom, type Random } from '../raft/random.ts';

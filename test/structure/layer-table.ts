@@ -1,76 +1,91 @@
-// The import rules that layers.test.ts enforces: the order of layers, and where each external
-// module may be used. A layer is a directory or root file of src, or certs-tool.
+// The import rules that layers.test.ts enforces: the order of the parts, that of the layers in each
+// part, and where each external module may be used. src/README.md says what the parts are for.
 
-/** Files of src that every layer may import. */
-export const commonFiles: readonly string[] = ['invariant', 'errors', 'limits', 'version'];
-
-/** Directories without effects: no clock, disk, network, randomness, process. */
-export const pureLayers: readonly string[] = [
-  'text',
-  'identity',
-  'json',
-  'raft',
-  'protocol',
-  'sql',
-];
+/**
+ * The directories of src, and certs-tool, from the lowest to the highest. Each has its layers in
+ * the same order. A layer is a subdirectory, and `.` stands for the rest of the part.
+ */
+export const parts: Readonly<Record<string, readonly string[]>> = {
+  base: [
+    '.',
+    'text',
+    'identity',
+    'json',
+    'io',
+    'confinement',
+    'ipc',
+    'configured-files',
+    'telemetry',
+    'command-line',
+  ],
+  raft: ['.'],
+  protocol: ['.'],
+  db: [
+    'sql',
+    'extensions',
+    'sqlite',
+    'storage',
+    'determinism',
+    'authorizer',
+    'changes',
+    'snapshot',
+    'reader',
+    'backup',
+    'load',
+    'writer',
+    'workers',
+  ],
+  security: ['tls', 'auth', 'audit'],
+  config: ['.', 'data-directory'],
+  replication: ['raft-log', 'transport', '.', 'transactions'],
+  cluster: ['.', 'snapshot', 'consistency', 'cdc'],
+  backup: ['.'],
+  console: ['.'],
+  http: ['.'],
+  server: ['.'],
+  'certs-tool': ['.'],
+  cli: ['.'],
+};
 
 /** From the lowest layer to the highest. A layer imports only those listed before it. */
-export const layers: readonly string[] = [
-  ...commonFiles,
-  'text',
-  'identity',
-  'json',
+export const layers: readonly string[] = Object.entries(parts).flatMap(([part, names]) =>
+  names.map((name) => (name === '.' ? part : `${part}/${name}`)),
+);
+
+/** Layers without effects: no clock, disk, network, randomness, process. */
+export const pureLayers: readonly string[] = [
+  'base',
+  'base/text',
+  'base/identity',
+  'base/json',
   'raft',
-  'io',
-  'sql',
-  'console',
   'protocol',
-  'confinement',
-  'ipc',
-  'configured-files',
-  'telemetry',
-  'log',
-  'tls',
-  'auth',
-  'audit',
-  'db/extensions',
-  'db/sqlite',
-  'db/storage',
-  'db/determinism',
-  'db/authorizer',
-  'db/changes',
-  'db/snapshot',
-  'db/reader',
-  'db/backup',
-  'db/load',
-  'db/writer',
-  'transport',
-  'config',
-  'data-directory',
-  'workers',
-  'replication',
-  'transactions',
-  'cluster',
-  'snapshot',
-  'consistency',
-  'cdc',
-  'backup',
-  'http',
-  'server',
-  'command-line',
-  'certs-tool',
-  'cli',
+  'db/sql',
 ];
 
-/** Lower layers that a layer must not import either, by prefix. */
+/** Layers that only some of the higher ones may import. */
+export const allowedImporters: Readonly<Record<string, readonly string[]>> = {
+  'base/command-line': ['certs-tool', 'cli'],
+};
+
+const browserLayers = ['base', 'base/text', 'base/identity', 'base/json', 'db/sql'];
+
+/** Lower layers that a layer must not import either. */
 export const forbiddenImports: Readonly<Record<string, readonly string[]>> = {
-  io: ['raft'],
-  console: ['raft', 'io'],
-  http: ['db', 'raft', 'log', 'transport', 'workers'],
+  console: layers.filter((layer) => !browserLayers.includes(layer)),
+  http: [
+    ...layers.filter((layer) => layer.startsWith('db/') && layer !== 'db/sql'),
+    'raft',
+    'replication/raft-log',
+    'replication/transport',
+  ],
   cli: ['db/writer', 'db/reader'],
 };
 
-/** An external module and the directories or files that may import it. */
+/**
+ * An external module and the directories or files that may import it. A directory does not include
+ * the other layers inside it.
+ */
 export interface ModuleRule {
   readonly module: string;
   readonly only: readonly string[];
@@ -81,20 +96,23 @@ const impureLayers = layers
   .filter((layer) => !pureLayers.includes(layer))
   .map((layer) => `${layer}/`);
 
+/** The directories that open databases. */
+const sqliteLayers = impureLayers.filter((layer) => /^db\/(?!workers)/.test(layer));
+
 /** HTTP servers and clients. */
-const httpUsers = ['auth/jwt/', 'http/', 'cli/', 'cluster/', 'backup/store/'];
+const httpUsers = ['security/auth/jwt/', 'http/', 'cli/', 'cluster/', 'backup/store/'];
 
 /**
  * All permitted external modules. A name that ends in `/` matches a whole scope.
  */
 export const moduleRules: readonly ModuleRule[] = [
-  { module: 'better-sqlite3', only: ['db/'] },
-  { module: 'node:sqlite', only: ['db/'] },
+  { module: 'better-sqlite3', only: sqliteLayers },
+  { module: 'node:sqlite', only: sqliteLayers },
   { module: 'sqlite-vec', only: ['db/extensions/'] },
   { module: 're2js', only: ['db/extensions/'] },
   { module: 'fastify', only: ['http/'] },
   { module: '@fastify/', only: ['http/'] },
-  { module: 'node-forge', only: ['tls/build-certificate.ts', 'certs-tool/'] },
+  { module: 'node-forge', only: ['security/tls/build-certificate.ts', 'certs-tool/'] },
   {
     module: 'node:timers/promises',
     only: [
@@ -102,28 +120,28 @@ export const moduleRules: readonly ModuleRule[] = [
       'http/',
       'server/',
       'certs-tool/',
-      'telemetry/log-sink.ts',
+      'base/telemetry/log-sink.ts',
       'backup/store/patient-store.ts',
     ],
   },
   { module: 'age-encryption', only: ['backup/encryption.ts'] },
-  { module: 'bcryptjs', only: ['auth/'] },
-  { module: 'jose', only: ['auth/jwt/'] },
-  { module: 'jose/', only: ['auth/jwt/'] },
+  { module: 'bcryptjs', only: ['security/auth/'] },
+  { module: 'jose', only: ['security/auth/jwt/'] },
+  { module: 'jose/', only: ['security/auth/jwt/'] },
   { module: 'lru-cache', only: impureLayers },
-  { module: 'ajv', only: ['json/', 'http/'] },
-  { module: 'typebox', only: ['json/', 'protocol/', ...impureLayers] },
-  { module: '@commander-js/', only: ['command-line/', 'cli/', 'certs-tool/'] },
+  { module: 'ajv', only: ['base/json/', 'http/'] },
+  { module: 'typebox', only: ['base/json/', 'protocol/', ...impureLayers] },
+  { module: '@commander-js/', only: ['base/command-line/', 'cli/', 'certs-tool/'] },
   { module: 'fast-json-stringify', only: ['http/'] },
-  { module: 'koffi', only: ['io/system-call.ts'] },
+  { module: 'koffi', only: ['base/io/system-call.ts'] },
   { module: 'string-width', only: ['cli/shell/'] },
   { module: 'csv-parse', only: ['cli/shell/'] },
-  { module: 'pino', only: ['telemetry/'] },
-  { module: 'msgpackr/pack', only: ['ipc/message-codec.ts'] },
+  { module: 'pino', only: ['base/telemetry/'] },
+  { module: 'msgpackr/pack', only: ['base/ipc/message-codec.ts'] },
   { module: 'protobufjs/light.js', only: ['protocol/protobuf.ts'] },
   { module: '@aws-sdk/', only: ['backup/store/s3-store.ts'] },
-  { module: 'ipaddr.js', only: ['io/addresses.ts'] },
-  { module: 'js-yaml', only: ['io/yaml-text.ts'] },
+  { module: 'ipaddr.js', only: ['base/io/addresses.ts'] },
+  { module: 'js-yaml', only: ['base/io/yaml-text.ts'] },
   // The browser's packages.
   ...['preact', 'preact/', '@preact/', '@codemirror/', '@lezer/', 'uplot'].map((module) => ({
     module,
@@ -133,60 +151,87 @@ export const moduleRules: readonly ModuleRule[] = [
   {
     module: 'node:fs',
     only: [
-      'io/',
-      'confinement/',
-      'configured-files/file-copies.ts',
-      'telemetry/log-sink.ts',
+      'base/io/',
+      'base/confinement/',
+      'base/configured-files/file-copies.ts',
+      'base/telemetry/log-sink.ts',
       'db/writer/marker.ts',
       'certs-tool/commands/options.ts',
     ],
   },
-  { module: 'node:fs/promises', only: ['io/', 'configured-files/file-copies.ts'] },
+  { module: 'node:fs/promises', only: ['base/io/', 'base/configured-files/file-copies.ts'] },
   // The network. TLS policy lives in tls; cli is an ordinary HTTPS client.
-  { module: 'node:tls', only: ['tls/', 'auth/jwt/', 'transport/', 'cluster/', 'http/', 'cli/'] },
+  {
+    module: 'node:tls',
+    only: [
+      'security/tls/',
+      'security/auth/jwt/',
+      'replication/transport/',
+      'cluster/',
+      'http/',
+      'cli/',
+    ],
+  },
   {
     module: 'node:net',
     only: [
-      'io/host-port.ts',
-      'transport/',
+      'base/io/host-port.ts',
+      'replication/transport/',
       'cluster/',
       'http/',
-      'ipc/',
+      'base/ipc/',
       'cli/',
       'certs-tool/',
       'config/',
       'server/',
-      'tls/',
+      'security/tls/',
     ],
   },
-  { module: 'node:https', only: [...httpUsers, 'cdc/webhook-client.ts'] },
-  { module: 'node:http', only: [...httpUsers, 'cdc/webhook-client.ts'] },
-  { module: '#io/plain-http.ts', only: [...httpUsers, 'cdc/webhook-client.ts'] },
-  { module: 'node:dns', only: ['io/name-lookup.ts', 'cluster/discovery/dns-thread.ts'] },
+  { module: 'node:https', only: [...httpUsers, 'cluster/cdc/webhook-client.ts'] },
+  { module: 'node:http', only: [...httpUsers, 'cluster/cdc/webhook-client.ts'] },
+  { module: '#base/io/plain-http.ts', only: [...httpUsers, 'cluster/cdc/webhook-client.ts'] },
+  { module: 'node:dns', only: ['base/io/name-lookup.ts', 'cluster/discovery/dns-thread.ts'] },
   // Processes and threads. `stockade up` supervises whole nodes, so cli starts processes too.
   {
     module: 'node:child_process',
-    only: ['ipc/', 'cli/', 'confinement/support.ts', 'telemetry/log-sink.ts'],
+    only: ['base/ipc/', 'cli/', 'base/confinement/support.ts', 'base/telemetry/log-sink.ts'],
   },
   {
     module: 'node:worker_threads',
-    only: ['io/start-thread.ts', 'log/', 'auth/', 'audit/', 'ipc/', 'workers/'],
+    only: [
+      'base/io/start-thread.ts',
+      'replication/raft-log/',
+      'security/auth/',
+      'security/audit/',
+      'base/ipc/',
+      'db/workers/',
+    ],
   },
   // The compile cache, and packages that are loaded on their first use.
   {
     module: 'node:module',
-    only: ['io/code-cache.ts', 'io/system-call.ts', 'db/extensions/regexp.ts'],
+    only: ['base/io/code-cache.ts', 'base/io/system-call.ts', 'db/extensions/regexp.ts'],
   },
   // Standard streams, exit status, signals; the environment has a test of its own.
   { module: 'node:process', only: ['cli/', 'certs-tool/'] },
   { module: 'node:tty', only: ['cli/'] },
-  { module: 'node:os', only: ['io/', 'cli/', 'server/'] },
-  { module: 'node:v8', only: ['io/', 'workers/reader/authorization-json.ts'] },
-  { module: 'node:vm', only: ['io/garbage-collector.ts'] },
+  { module: 'node:os', only: ['base/io/', 'cli/', 'server/'] },
+  { module: 'node:v8', only: ['base/io/', 'db/workers/reader/authorization-json.ts'] },
+  { module: 'node:vm', only: ['base/io/garbage-collector.ts'] },
   { module: 'node:readline', only: ['cli/', 'certs-tool/'] },
   { module: 'node:readline/promises', only: ['cli/', 'certs-tool/'] },
   { module: 'node:crypto', only: impureLayers },
-  { module: 'node:zlib', only: ['log/', 'db/', 'transport/', 'cluster/', 'http/', 'backup/'] },
+  {
+    module: 'node:zlib',
+    only: [
+      'replication/raft-log/',
+      ...sqliteLayers,
+      'replication/transport/',
+      'cluster/',
+      'http/',
+      'backup/',
+    ],
+  },
   { module: 'node:stream/consumers', only: impureLayers },
   // Modules without side effects.
   { module: 'node:buffer', only: impureLayers },

@@ -1,7 +1,7 @@
 // Detection of uncovered code ranges.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CoveredText } from '../../tools/covered-text.ts';
+import { CoveredText } from '../../tools/coverage/covered-text.ts';
 
 const source = `const pick = (n: number) => {
   if (n > 1) {

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import Database from 'better-sqlite3';
-import { root } from '../source-text.ts';
+import { root } from '#test/structure/source-text.ts';
 import { runTool } from './run-tool.ts';
 import { serveSqlite } from './sqlite-server.ts';
 
@@ -18,7 +18,7 @@ const fileOf = (sql: string): string => {
   return path;
 };
 
-const load = (...parameters: string[]) => runTool('tools/load-sql.ts', ...parameters);
+const load = (...parameters: string[]) => runTool('tools/traffic/load-sql.ts', ...parameters);
 
 test('Chinook is loaded completely and its rows are counted', async () => {
   const database = new Database(':memory:');

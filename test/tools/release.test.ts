@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { root } from '../../tools/find-node.mjs';
+import { root } from '../../tools/launcher/find-node.mjs';
 import { ReleaseRecord } from '../../tools/release/record.ts';
 
 test(

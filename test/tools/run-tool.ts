@@ -2,8 +2,8 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
-import { codeCacheEnvironment } from '#io/code-cache.ts';
-import { root } from '../source-text.ts';
+import { codeCacheEnvironment } from '#base/io/code-cache.ts';
+import { root } from '#test/structure/source-text.ts';
 
 /** A tool's output and exit code. */
 export interface ToolRun {

@@ -3,7 +3,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { messageOf } from '#errors.ts';
+import { messageOf } from '#base/errors.ts';
 import {
   balancerPortOf,
   behindBalancer,

@@ -9,14 +9,14 @@ import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 import type { ScheduledEvents, ScheduledService } from '#backup/scheduled/scheduled-main.ts';
-import { report } from '#command-line/process-io.ts';
+import { report } from '#base/command-line/process-io.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { startJob } from '#base/ipc/job.ts';
+import { formatTable } from '#base/text/table.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
-import { systemEffects } from '#io/effects.ts';
-import { startJob } from '#ipc/job.ts';
 import { removeDirectory } from '#test/e2e/support/cluster.ts';
 import { buildOfCommit, previousRelease } from '#test/e2e/support/old-release.ts';
-import { formatTable } from '#text/table.ts';
 import { currentPrograms } from '../bundle.mjs';
 import { cpuMicrosecondsOf } from './process-tree.ts';
 

@@ -11,10 +11,10 @@ import {
 } from 'node:fs';
 import { Agent } from 'node:https';
 import { join } from 'node:path';
+import { systemFiles } from '#base/io/file-system.ts';
+import { cryptoRandom } from '#base/io/random.ts';
 import { upLayout } from '#cli/up/layout.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
 import { type ClusterFile, eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 import { runtimeOf } from '#test/e2e/support/old-release.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';

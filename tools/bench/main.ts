@@ -10,7 +10,7 @@ import { type ClusterFile, removeDirectory } from '#test/e2e/support/cluster.ts'
 import { buildOfCommit } from '#test/e2e/support/old-release.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { currentPrograms } from '../bundle.mjs';
-import { root } from '../find-node.mjs';
+import { root } from '../launcher/find-node.mjs';
 import {
   applicationRows,
   type Build,

@@ -1,17 +1,18 @@
 // Measures what the processes of a node allocate, and counts the calls that they get. Stockade has
 // no way in for that: the probe is prepended to a copy of the bundled programs, which run confined
 // as always. On SIGUSR2 it writes a report to standard error, which ends up in the node's log.
-import { cpSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, globSync, readFileSync, writeFileSync } from 'node:fs';
 import type { HeapProfiler, Profiler, Runtime } from 'node:inspector';
 import { join } from 'node:path';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { treeOf } from './process-tree.ts';
 
+/** Patterns, because builds before 1.5 have the workers in another directory. */
 const programs = {
   'API server': 'src/server/api/api-main.js',
-  reader: 'src/workers/reader/reader-main.js',
+  reader: 'src/**/reader-main.js',
   node: 'src/cli/main.js',
-  writer: 'src/workers/writer/writer-main.js',
+  writer: 'src/**/writer-main.js',
 };
 
 export type Role = keyof typeof programs;
@@ -136,7 +137,7 @@ const probe = (role: Role, { isRepeatable, profile }: ProbeOptions): void => {
   report();
 };
 
-/** Adds counting where ipc/channel.ts and cluster/peers/peer-calls.ts dispatch a call. */
+/** Adds counting where base/ipc/channel.ts and cluster/peers/peer-calls.ts dispatch a call. */
 const withCountedCalls = (bundle: string): string =>
   bundle
     .replace(/const \w+ = this\.#handlers\.get\((\w+\.method)\);/, 'globalThis.countCall?.($1); $&')
@@ -148,7 +149,8 @@ const withCountedCalls = (bundle: string): string =>
  */
 export const copyWithProbe = (build: string, target: string, options: ProbeOptions): string => {
   cpSync(join(build, 'src'), join(target, 'src'), { recursive: true });
-  for (const [role, program] of Object.entries(programs)) {
+  for (const [role, pattern] of Object.entries(programs)) {
+    const [program = pattern] = globSync(pattern, { cwd: build });
     const call = `'use strict'; (${probe.toString()})('${role}', ${JSON.stringify(options)});\n`;
     const bundle = readFileSync(join(build, program), 'utf8');
     writeFileSync(join(target, program), call + withCountedCalls(bundle));

@@ -1,8 +1,8 @@
 // Reads by many users at once. Those with equal rights share readers.
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { bcryptCostMin } from '#auth/credentials.ts';
-import { hashPassword } from '#auth/hash-password.ts';
+import { bcryptCostMin } from '#security/auth/credentials.ts';
+import { hashPassword } from '#security/auth/hash-password.ts';
 import type { ClusterFile } from '#test/e2e/support/cluster.ts';
 import { newUser } from '#test/e2e/support/token-users.ts';
 import type { BenchCluster } from './clusters.ts';

@@ -10,7 +10,7 @@ import { get } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
-import { findNode, root } from '../find-node.mjs';
+import { findNode, root } from '../launcher/find-node.mjs';
 
 /** @typedef {[program: string, ...parameters: string[]]} Command */
 

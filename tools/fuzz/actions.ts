@@ -1,11 +1,11 @@
 // What the attacker does. An action is a small description that fast-check can shrink and
 // print; its megabytes are built only when it is performed.
 import fc from 'fast-check';
-import { unreachable } from '#invariant.ts';
-import { bodyBytesMax } from '#limits.ts';
+import { unreachable } from '#base/invariant.ts';
+import { bodyBytesMax } from '#base/limits.ts';
 import { type ForwardKind, forwardKinds } from '#protocol/forward.ts';
-import { chainShapes, handshakeWays, presenting } from '#test/tls/costly-handshakes.ts';
-import { outstandingCallsMax } from '#transport/limits.ts';
+import { outstandingCallsMax } from '#replication/transport/limits.ts';
+import { chainShapes, handshakeWays, presenting } from '#test/security/tls/costly-handshakes.ts';
 import { type Attacker, portNames, recipients } from './attacker.ts';
 import { limboIdentities, Mutator } from './certificate-mutants.ts';
 import { firstSteps, flood, manners, parallelSteps, stepInParallel } from './crowd.ts';

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { Agent, request } from 'node:https';
 import type { Socket } from 'node:net';
 import { WebSocket } from 'ws';
-import type { RawIdentity } from '#test/tls/raw-tls.ts';
+import type { RawIdentity } from '#test/security/tls/raw-tls.ts';
 import type { Impostor } from './impostor.ts';
 import type { Replica } from './replica.ts';
 

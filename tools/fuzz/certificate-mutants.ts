@@ -3,6 +3,7 @@
 import { createPrivateKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
+import { certificateBlocksIn, decodePem } from '#security/tls/certificate.ts';
 import {
   constructed,
   type DerNode,
@@ -10,9 +11,8 @@ import {
   encodeTree,
   parseTree,
   withKey,
-} from '#test/tls/der-tree.ts';
-import type { RawIdentity } from '#test/tls/raw-tls.ts';
-import { certificateBlocksIn, decodePem } from '#tls/certificate.ts';
+} from '#test/security/tls/der-tree.ts';
+import type { RawIdentity } from '#test/security/tls/raw-tls.ts';
 import { type RandomInteger, seededRandom } from '../soak/seeded-random.ts';
 
 /** @param chain PEM, leaf first */

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { connect as connectTcp, type Socket } from 'node:net';
 import { connect } from 'node:tls';
-import { withTimeout } from '#io/timers.ts';
+import { withTimeout } from '#base/io/timers.ts';
 import type { Address, Attacker } from './attacker.ts';
 import { requestHead } from './framing.ts';
 

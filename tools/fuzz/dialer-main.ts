@@ -1,14 +1,14 @@
 // Dials an address in each way that a node does, once for each message of its parent: as a member,
 // to renew an expired member, and to join. A whole node would wait seconds between two attempts.
 import { X509Certificate } from 'node:crypto';
+import { CodedError, messageOf } from '#base/errors.ts';
+import { nodeNameFrom } from '#base/identity/names.ts';
 import { fetchAuthority } from '#cluster/join/join-client.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { callsToExpired } from '#cluster/renewal/expired-node.ts';
-import { CodedError, messageOf } from '#errors.ts';
-import { nodeNameFrom } from '#identity/names.ts';
-import { openNode } from '#test/transport/nodes.ts';
-import { keyPinOf } from '#tls/certificate.ts';
-import type { PeerMaterial } from '#tls/tls-options.ts';
+import { keyPinOf } from '#security/tls/certificate.ts';
+import type { PeerMaterial } from '#security/tls/tls-options.ts';
+import { openNode } from '#test/replication/transport/nodes.ts';
 
 const port = Number(process.argv[2]);
 const material: PeerMaterial = JSON.parse(process.env['MATERIAL'] ?? '');

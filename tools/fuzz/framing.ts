@@ -1,12 +1,13 @@
 // Input whose cost is in its framing rather than in its size. Each shape takes `edge`, which is
 // -1, 0 or 1, and lies that far from the limit that applies to it.
+
+import { headerBytesMax, headersMax } from '#base/limits.ts';
 import {
   chunkBytesMin,
   pipelinedRequestsMax,
   smallChunkAllowance,
   socketLoginFramesMax,
 } from '#http/limits.ts';
-import { headerBytesMax, headersMax } from '#limits.ts';
 
 /** Returns Latin-1 text. `token` is empty for a client without credentials. */
 type Framing = (token: string, edge: number) => string;

@@ -2,13 +2,13 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
+import { messageOf } from '#base/errors.ts';
 import { encodeOffer, joinFrame } from '#cluster/join/join-messages.ts';
-import { messageOf } from '#errors.ts';
-import { type RawIdentity, RawTls, recordType } from '#test/tls/raw-tls.ts';
-import { encodePem } from '#tls/certificate.ts';
-import { mentionsContainedError } from '#tls/contain-errors.ts';
-import type { PeerMaterial } from '#tls/tls-options.ts';
-import { frameOf } from '#transport/frame-link.ts';
+import { frameOf } from '#replication/transport/frame-link.ts';
+import { encodePem } from '#security/tls/certificate.ts';
+import { mentionsContainedError } from '#security/tls/contain-errors.ts';
+import type { PeerMaterial } from '#security/tls/tls-options.ts';
+import { type RawIdentity, RawTls, recordType } from '#test/security/tls/raw-tls.ts';
 
 /** The other ports take it for a frame that is too long, and close. */
 const request = Buffer.from('GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n');

@@ -1,6 +1,7 @@
 // The calls of a read replica. `edge` is as in framing.ts.
+
+import { bodyBytesMax, parametersMax, payloadBytesMax } from '#base/limits.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import { bodyBytesMax, parametersMax, payloadBytesMax } from '#limits.ts';
 import type { Value } from '#protocol/command.ts';
 import {
   batonTokenLengthMax,

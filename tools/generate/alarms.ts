@@ -1,6 +1,11 @@
 // The files that follow from the table of alarms: both sets of Prometheus rules, and the reference.
 import { posix } from 'node:path';
-import { type AlarmKind, adviceFor, alarmKinds, unknownAlarm } from '#telemetry/alarm-table.ts';
+import {
+  type AlarmKind,
+  adviceFor,
+  alarmKinds,
+  unknownAlarm,
+} from '#base/telemetry/alarm-table.ts';
 import { type GeneratedFile, replaceIn } from './generated-file.ts';
 
 /** How the plain rules and those of the chart differ. */

@@ -1,7 +1,7 @@
 // Files of which `npm run generate` writes a part.
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { root } from '../find-node.mjs';
+import { root } from '../launcher/find-node.mjs';
 
 export interface GeneratedFile {
   /** From the root of the project. */

@@ -3,7 +3,7 @@
 import { execFileSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { root } from '../find-node.mjs';
+import { root } from '../launcher/find-node.mjs';
 import { alarmFiles } from './alarms.ts';
 import { versionFiles } from './version.ts';
 
@@ -11,7 +11,7 @@ import { versionFiles } from './version.ts';
 const writingTests = [
   'test/docs/reference.test.ts',
   'test/docs/schemas.test.ts',
-  'test/sql/reference.test.ts',
+  'test/db/sql/reference.test.ts',
 ];
 
 const run = (...parameters: readonly string[]): void => {
@@ -29,5 +29,5 @@ for (const { path, current, wanted } of [...versionFiles(), ...alarmFiles()]) {
   process.stderr.write(`generate: ${path}\n`);
 }
 run('tools/generate/protocol.mjs');
-run('tools/threats.mjs');
+run('tools/generate/threats.mjs');
 run('--test', '--test-reporter=dot', ...writingTests);

@@ -5,7 +5,7 @@
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import protobuf from 'protobufjs';
-import { root } from '../find-node.mjs';
+import { root } from '../launcher/find-node.mjs';
 
 const source = join(root, 'src', 'protocol');
 const output = resolve(process.argv[2] ?? join(source, 'generated'));

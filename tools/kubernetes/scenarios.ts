@@ -1,7 +1,7 @@
 // What happens to a release. Each scenario begins and ends with three healthy voters.
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
-import type { AdminMember, AdminStatus } from '#ipc/admin-rpc.ts';
+import type { AdminMember, AdminStatus } from '#protocol/admin-rpc.ts';
 import type { Application } from './application.ts';
 import { commandsOf, type Operator, say, waitUntil } from './operator.ts';
 

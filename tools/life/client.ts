@@ -4,8 +4,8 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { Agent, get } from 'node:https';
-import { bcryptCostMin } from '#auth/credentials.ts';
-import { hashPassword } from '#auth/hash-password.ts';
+import { bcryptCostMin } from '#security/auth/credentials.ts';
+import { hashPassword } from '#security/auth/hash-password.ts';
 import { type RequestOptions, sendRequest } from '#test/e2e/support/request.ts';
 import type { Machine } from './machine.ts';
 

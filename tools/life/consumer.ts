@@ -2,7 +2,7 @@
 // says. It is away during each step, and then resumes at any voter.
 import assert from 'node:assert/strict';
 import { createInterface } from 'node:readline';
-import type { SinkMessage } from '#test/cdc/sink.ts';
+import type { SinkMessage } from '#test/cluster/cdc/sink.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import type { ChangesPosition, Client } from './client.ts';
 import type { Machine } from './machine.ts';

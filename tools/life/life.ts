@@ -2,7 +2,7 @@
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { messageOf } from '#errors.ts';
+import { messageOf } from '#base/errors.ts';
 import { freePortBase, removeDirectory } from '#test/e2e/support/cluster.ts';
 import { type RandomInteger, seededRandom } from '../soak/seeded-random.ts';
 import { Application } from './application.ts';

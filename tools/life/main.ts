@@ -3,7 +3,7 @@
 //
 //   npm run test:life -- --seed 1,2,3 --steps 50
 import { Command } from '@commander-js/extra-typings';
-import { integerIn, splitList } from '#command-line/parsers.ts';
+import { integerIn, splitList } from '#base/command-line/parsers.ts';
 import { currentPrograms } from '../bundle.mjs';
 
 // The modules that start nodes read this when they are loaded.

@@ -2,9 +2,9 @@
 // file that `stockade restore` writes when it is given no choice of a state.
 import { rmSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
-import { systemClock } from '#io/clock.ts';
-import { pollUntil } from '#io/timers.ts';
-import type { AlarmName } from '#telemetry/alarm-table.ts';
+import { systemClock } from '#base/io/clock.ts';
+import { pollUntil } from '#base/io/timers.ts';
+import type { AlarmName } from '#base/telemetry/alarm-table.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import type { AcknowledgedWrite, Application } from './application.ts';
 import type { Client } from './client.ts';

@@ -1,6 +1,6 @@
 // Runs the operator's `stockade` commands, and keeps a transcript of them and of the nodes' logs.
 import { setTimeout as pause } from 'node:timers/promises';
-import { exitCodes } from '#command-line/exit-code.ts';
+import { exitCodes } from '#base/command-line/exit-code.ts';
 import { timeoutMs } from '#test/e2e/support/cluster.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
 

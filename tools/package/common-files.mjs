@@ -3,7 +3,7 @@
 import { cpSync, globSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { bundlePrograms } from '../bundle.mjs';
-import { root } from '../find-node.mjs';
+import { root } from '../launcher/find-node.mjs';
 import { manifest, withDependencies } from './locked-packages.mjs';
 
 /** @import { LockedPackage } from './locked-packages.mjs' */

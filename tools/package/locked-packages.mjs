@@ -1,7 +1,7 @@
 // Reads the dependency graph of package-lock.json.
 import { readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { root } from '../find-node.mjs';
+import { root } from '../launcher/find-node.mjs';
 
 /**
  * @typedef {object} LockedPackage an entry of package-lock.json

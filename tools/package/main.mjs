@@ -6,8 +6,8 @@
 import { cpSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { root } from '../find-node.mjs';
-import { fail } from '../platform.mjs';
+import { root } from '../launcher/find-node.mjs';
+import { fail } from '../launcher/platform.mjs';
 import { buildCommonFiles } from './common-files.mjs';
 import { packNpmPackage } from './npm-package.mjs';
 import { packServerArchive } from './server-archive.mjs';

@@ -2,20 +2,13 @@
 import { execFileSync } from 'node:child_process';
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { root } from '../find-node.mjs';
-import { runtimePackages } from '../platform.mjs';
+import { root } from '../launcher/find-node.mjs';
+import { runtimePackages } from '../launcher/platform.mjs';
 import { lockedPackage, manifest } from './locked-packages.mjs';
 
 /** @import { Dependencies } from './common-files.mjs' */
 
-const launcherFiles = [
-  'fetch-package.mjs',
-  'find-node.mjs',
-  'platform.mjs',
-  'run-program.mjs',
-  'stockade-certs.mjs',
-  'stockade.mjs',
-];
+const launcherFiles = ['launcher', 'stockade-certs.mjs', 'stockade.mjs'];
 
 /**
  * @param {object} object
@@ -69,7 +62,7 @@ const bundleSqlite = (directory) => {
  */
 export const packNpmPackage = (directory, { loaded }, output) => {
   for (const name of launcherFiles) {
-    cpSync(join(root, 'tools', name), join(directory, 'tools', name));
+    cpSync(join(root, 'tools', name), join(directory, 'tools', name), { recursive: true });
   }
   bundleSqlite(directory);
   writeManifest(directory, packageManifest(loaded));

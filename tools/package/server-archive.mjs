@@ -14,10 +14,10 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, dirname, join, relative } from 'node:path';
-import { fetchPackage } from '../fetch-package.mjs';
-import { root } from '../find-node.mjs';
-import { runtimePackages } from '../platform.mjs';
-import { runtimeOptions } from '../run-program.mjs';
+import { fetchPackage } from '../launcher/fetch-package.mjs';
+import { root } from '../launcher/find-node.mjs';
+import { runtimePackages } from '../launcher/platform.mjs';
+import { runtimeOptions } from '../launcher/run-program.mjs';
 import { lockedPackage, manifest, withDependencies } from './locked-packages.mjs';
 import { formatSbom } from './sbom.mjs';
 import { templateUnitOf } from './template-unit.mjs';

@@ -3,8 +3,8 @@
 import { randomInt } from 'node:crypto';
 import { delimiter, join } from 'node:path';
 import { Argument, Command } from '@commander-js/extra-typings';
-import { integerIn } from '#command-line/parsers.ts';
-import { root } from '../find-node.mjs';
+import { integerIn } from '#base/command-line/parsers.ts';
+import { root } from '../launcher/find-node.mjs';
 import { checks } from './checks.ts';
 import { ReleaseRecord } from './record.ts';
 

@@ -4,7 +4,7 @@ import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { appendFileSync, existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { formatTable } from '#text/table.ts';
+import { formatTable } from '#base/text/table.ts';
 import type { Check } from './checks.ts';
 
 /** One line of record.jsonl. */

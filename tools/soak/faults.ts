@@ -6,7 +6,7 @@ import { rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setTimeout as pause } from 'node:timers/promises';
-import { systemErrorCode } from '#io/file-system.ts';
+import { systemErrorCode } from '#base/io/file-system.ts';
 import type { FileFaults } from '#test/e2e/support/file-faults.ts';
 import type { Namespaces } from './network.ts';
 import type { Nodes } from './nodes.ts';

@@ -1,6 +1,6 @@
 // Decides whether sampled resources grow. caches.ts fills the large caches. Retention periods,
 // compiled code and the allocator's free lists fill up during a warm-up; growth after it is a leak.
-import { formatTable } from '#text/table.ts';
+import { formatTable } from '#base/text/table.ts';
 import { median } from '../bench/timing.ts';
 
 /** Anonymous memory takes longest to level off. */

@@ -6,7 +6,7 @@ import { closeSync, openSync, readFileSync } from 'node:fs';
 import { Agent, request } from 'node:https';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { runtimeOptions } from '../run-program.mjs';
+import { runtimeOptions } from '../launcher/run-program.mjs';
 import { loopback, type Network } from './network.ts';
 
 const waitMsMax = 120_000;

@@ -2,8 +2,8 @@
 
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { systemFiles } from '#io/file-system.ts';
-import { treeMemoryOf } from '#io/proc.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { treeMemoryOf } from '#base/io/proc.ts';
 import { isLongEnough, type Resource, type Series } from './growth.ts';
 import type { Nodes } from './nodes.ts';
 

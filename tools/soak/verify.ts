@@ -1,10 +1,10 @@
 // The final checks of the soak test: every acknowledged write exists exactly once, and all replicas
 // and a restore from the archive are equal.
 import { join } from 'node:path';
+import { systemFiles } from '#base/io/file-system.ts';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { type Nodes, waitUntil } from './nodes.ts';
 
 /** Call this when no write is in flight. */

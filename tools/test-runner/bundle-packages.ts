@@ -4,7 +4,7 @@
 import { hash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { root } from '../find-node.mjs';
+import { root } from '../launcher/find-node.mjs';
 
 const specifiers = [
   '@fastify/swagger',

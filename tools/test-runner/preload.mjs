@@ -5,8 +5,8 @@ import { pathToFileURL } from 'node:url';
 
 const root = new URL('../../', import.meta.url).href;
 
-// The cache of src/io/code-cache.ts saves every test process from stripping types again. It is not
-// set in the environment, which the nodes inherit: they would refuse to start.
+// The cache of src/base/io/code-cache.ts saves every test process from stripping types again. It is
+// not set in the environment, which the nodes inherit: they would refuse to start.
 enableCompileCache(`${import.meta.dirname}/../../build/code-cache`);
 
 const programs = process.env['STOCKADE_TEST_PROGRAMS'];

@@ -1,24 +1,24 @@
 // Which test files belong to which suite, their order and their timeouts. Paths are from the
 // project's root.
 import { hash } from 'node:crypto';
-import { isFullSize } from '#test/full-size.ts';
+import { isFullSize } from '#test/support/full-size.ts';
 
 /** Prefixes of paths below test/ that belong to the long suite, besides *.long.test.ts. */
 const longTests = [
+  'cluster/consistency/repair',
+  'cluster/snapshot/install-crash',
   'conformance/rqlite-',
-  'consistency/repair',
   'db/authorizer/hostile-schemas',
   'db/fuzz/',
   'db/invariance/',
   'db/load/load-crash',
   'db/storage/power-cut',
+  'db/workers/',
   'db/writer/writer-kill',
   'e2e/',
   'http/malformed-requests',
-  'log/power-cut',
+  'replication/raft-log/power-cut',
   'sim/simulation',
-  'snapshot/install-crash',
-  'workers/',
 ];
 
 export const isLong = (file: string): boolean =>

@@ -1,7 +1,7 @@
 // Starts the process through which a node reaches the archive.
 import { credentialEnvironment } from '#backup/store/open-store.ts';
+import { type Job, startJob } from '#base/ipc/job.ts';
 import { processEnvironment } from '#config/process-environment.ts';
-import { type Job, startJob } from '#ipc/job.ts';
 import type { ArchiveProcessService } from './archive-main.ts';
 
 /** The caller must release the job. */

@@ -7,8 +7,8 @@ import { readCatalog } from '#backup/store/catalog.ts';
 import { type Marker, writeMarker } from '#backup/store/markers.ts';
 import type { Segment } from '#backup/store/object-names.ts';
 import { type Expectation, inspectStore } from '#backup/watch/inspect-store.ts';
-import { invariant } from '#invariant.ts';
-import type { NodeEffects } from '#io/effects.ts';
+import { invariant } from '#base/invariant.ts';
+import type { NodeEffects } from '#base/io/effects.ts';
 import type { Entry } from '#raft/types.ts';
 import { SegmentWriter } from './segments.ts';
 

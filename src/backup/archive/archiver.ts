@@ -23,23 +23,23 @@ import { describeStore, type StoreSettings } from '#backup/store/backup-store.ts
 import { backupsBeyond, type Range } from '#backup/store/catalog.ts';
 import { type Segment, shortClusterId } from '#backup/store/object-names.ts';
 import type { Expectation, Inspection } from '#backup/watch/inspect-store.ts';
+import { CodedError, toCodedError } from '#base/errors.ts';
+import { formatTime } from '#base/io/time-text.ts';
+import { pollUntil } from '#base/io/timers.ts';
+import type { Job } from '#base/ipc/job.ts';
+import { type Sample, samplesOf } from '#base/telemetry/exposition.ts';
 import {
   type ArchiveStatus,
   type PeerCalls,
   peerCalls,
   type StoreFindings,
 } from '#cluster/peers/peer-calls.ts';
-import { epochOf } from '#data-directory/epoch.ts';
-import { CodedError, toCodedError } from '#errors.ts';
-import { formatTime } from '#io/time-text.ts';
-import { pollUntil } from '#io/timers.ts';
-import type { Job } from '#ipc/job.ts';
-import type { DurableLog } from '#log/durable-log.ts';
+import { epochOf } from '#config/data-directory/epoch.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, logIndex } from '#raft/types.ts';
 import type { LeaderTask } from '#replication/leader-tasks.ts';
+import type { DurableLog } from '#replication/raft-log/durable-log.ts';
 import type { ReadRounds } from '#replication/read-rounds.ts';
-import { type Sample, samplesOf } from '#telemetry/exposition.ts';
 import type { ArchiveService } from './archive-service.ts';
 import { LeaderReports, type LeaderReportsOptions } from './leader-reports.ts';
 import { firstSegmentOf } from './segments.ts';

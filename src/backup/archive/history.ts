@@ -1,6 +1,7 @@
 // Describes the writes in archived log entries.
 
-import { unreachable } from '#invariant.ts';
+import { unreachable } from '#base/invariant.ts';
+import { quoteString } from '#db/sql/names.ts';
 import type { Command, Value, WriteOrigin } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { type CommandKind, commandKindOf } from '#protocol/command-kind.ts';
@@ -8,7 +9,6 @@ import { decodeLoadStep } from '#protocol/load-step.ts';
 import { decodeMaintenance, decodeMaintenanceSender } from '#protocol/maintenance-codec.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/types.ts';
-import { quoteString } from '#sql/names.ts';
 
 /** A statement as it was sent, whether or not it succeeded. */
 export interface ArchivedStatement extends WriteOrigin {

@@ -12,15 +12,15 @@ import { decrypt, encrypt } from '#backup/encryption.ts';
 import { type BackupStore, readObject, writeObject } from '#backup/store/backup-store.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
 import { formatSegmentStem, type Segment, type TimelineId } from '#backup/store/object-names.ts';
-import { CodedError, describeFailure, messageOf } from '#errors.ts';
-import { invariant } from '#invariant.ts';
-import type { Clock } from '#io/clock.ts';
-import { entryDigest } from '#log/entry-digest.ts';
-import { decodeBatch, encodeBatch, type LogRecord } from '#log/log-record.ts';
+import { CodedError, describeFailure, messageOf } from '#base/errors.ts';
+import { invariant } from '#base/invariant.ts';
+import type { Clock } from '#base/io/clock.ts';
+import { refuseNewerFormat } from '#base/version.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import { formatOf, formatVersion, noBytes } from '#protocol/protobuf.ts';
 import { type Entry, logIndex, term } from '#raft/types.ts';
-import { refuseNewerFormat } from '#version.ts';
+import { entryDigest } from '#replication/raft-log/entry-digest.ts';
+import { decodeBatch, encodeBatch, type LogRecord } from '#replication/raft-log/log-record.ts';
 
 /** Small segments are merged at either limit, or a store would gain an object every second. */
 const mergeBytes = 4 * 1024 * 1024;

@@ -1,7 +1,7 @@
 // Selects archived writes by their time, origin and text, for `history` and `undo`.
 import type { Segment } from '#backup/store/object-names.ts';
-import { invariant } from '#invariant.ts';
-import { type AddressRange, inRanges, parseAddressRange } from '#io/addresses.ts';
+import { invariant } from '#base/invariant.ts';
+import { type AddressRange, inRanges, parseAddressRange } from '#base/io/addresses.ts';
 import { type ArchivedStatement, type ArchivedWrite, describeValue } from './history.ts';
 
 /** A statement matches if it meets all conditions that are given. */

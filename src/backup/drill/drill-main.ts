@@ -5,11 +5,11 @@ import { confinedSqlite } from '#backup/sqlite/sqlite-job.ts';
 import type { StoreSettings } from '#backup/store/backup-store.ts';
 import { openStore, readIdentities } from '#backup/store/open-store.ts';
 import { jobPatienceMs, PatientStore } from '#backup/store/patient-store.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { removeAll } from '#base/io/file-system.ts';
+import { lowerPriority } from '#base/io/proc.ts';
+import { cancellable, serveJob } from '#base/ipc/job.ts';
 import { hasDiskSpace } from '#db/snapshot/snapshot-file.ts';
-import { systemEffects } from '#io/effects.ts';
-import { removeAll } from '#io/file-system.ts';
-import { lowerPriority } from '#io/proc.ts';
-import { cancellable, serveJob } from '#ipc/job.ts';
 import { type DrillOptions, type DrillResult, type DrillTask, runDrill } from './run-drill.ts';
 
 /** The drill leaves twice the space at which a node refuses writes. */

@@ -15,9 +15,9 @@ import {
   type Segment,
   shortClusterId,
 } from '#backup/store/object-names.ts';
-import { CodedError, describeFailure, type ErrorCode } from '#errors.ts';
-import { timeUntilDueMs } from '#io/clock.ts';
-import { toJobError } from '#ipc/job.ts';
+import { CodedError, describeFailure, type ErrorCode } from '#base/errors.ts';
+import { timeUntilDueMs } from '#base/io/clock.ts';
+import { toJobError } from '#base/ipc/job.ts';
 
 /** This many consecutive drills check every object. */
 const roundsPerRotation = 7;

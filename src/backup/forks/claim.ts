@@ -3,7 +3,7 @@
 // cannot be read or written, and the watch then finds the other history.
 import { type BackupStore, readObject, writeObject } from '#backup/store/backup-store.ts';
 import { markerNameOf } from '#backup/store/markers.ts';
-import type { NodeEffects } from '#io/effects.ts';
+import type { NodeEffects } from '#base/io/effects.ts';
 
 const tokenBytes = 16;
 

@@ -15,7 +15,7 @@ import { describeRanges } from '#backup/restore/target.ts';
 import { type Catalog, ofClusters, withoutObjects } from '#backup/store/catalog.ts';
 import { type Marker, markerNameOf } from '#backup/store/markers.ts';
 import { manifestNameOf, type TimelineId } from '#backup/store/object-names.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import { findMixedIndex, forkedTimelines, segmentsOf, withSharedPast } from './histories.ts';
 
 /**

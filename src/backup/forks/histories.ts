@@ -6,8 +6,8 @@
 // one timeline that contradict each other.
 import { type Catalog, ofClusters, type Run } from '#backup/store/catalog.ts';
 import type { Segment, TimelineId } from '#backup/store/object-names.ts';
-import { CodedError } from '#errors.ts';
-import { formatTime } from '#io/time-text.ts';
+import { CodedError } from '#base/errors.ts';
+import { formatTime } from '#base/io/time-text.ts';
 
 /** Includes those that overlap, in the order of their first entries. */
 export const segmentsOf = ({ segments }: Catalog, id: TimelineId): readonly Segment[] =>

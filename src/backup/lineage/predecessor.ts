@@ -4,7 +4,7 @@ import { requireOneHistory } from '#backup/forks/histories.ts';
 import { type BackupStore, type StoreSettings, writeObject } from '#backup/store/backup-store.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
 import { describeFork, forkHint, headsOf, startingNameOf } from '#backup/store/lineage.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import type { ArchivePosition } from '#protocol/member.ts';
 
 /** The operator creates it. Without it, a new directory looks like a mount point with no disk. */

@@ -1,10 +1,10 @@
 // What the load process may send to the API server.
 import * as Type from 'typebox';
-import type { ChildChecks } from '#ipc/child-channel.ts';
-import { fitsRange } from '#ipc/job.ts';
-import { bytes, fields, ignored, kinds, shapeOf, text } from '#json/message-shape.ts';
-import { count, hexDigits } from '#json/shapes.ts';
-import { commandStatementsMax } from '#limits.ts';
+import type { ChildChecks } from '#base/ipc/child-channel.ts';
+import { fitsRange } from '#base/ipc/job.ts';
+import { bytes, fields, ignored, kinds, shapeOf, text } from '#base/json/message-shape.ts';
+import { count, hexDigits } from '#base/json/shapes.ts';
+import { commandStatementsMax } from '#base/limits.ts';
 import type { LoadService } from './load-main.ts';
 
 export const loadChecks: ChildChecks<LoadService> = {

@@ -1,12 +1,12 @@
 // The load process. It parses, runs and validates untrusted input, and can be killed at any time.
 
+import { invariant } from '#base/invariant.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { releaseMemory } from '#base/io/garbage-collector.ts';
+import { lowerPriority } from '#base/io/proc.ts';
+import { type ChunkRange, readRange, serveJob } from '#base/ipc/job.ts';
+import { loadRequestStatementsMax } from '#base/limits.ts';
 import { Upload } from '#db/load/upload.ts';
-import { invariant } from '#invariant.ts';
-import { systemEffects } from '#io/effects.ts';
-import { releaseMemory } from '#io/garbage-collector.ts';
-import { lowerPriority } from '#io/proc.ts';
-import { type ChunkRange, readRange, serveJob } from '#ipc/job.ts';
-import { loadRequestStatementsMax } from '#limits.ts';
 import type { PlanOptions } from '#protocol/backend.ts';
 
 let started: Upload | undefined;

@@ -1,16 +1,16 @@
 // Starts the load process and drives it from the API server.
 
 import { decompressIfGzip } from '#backup/fetch-backup.ts';
-import { rightsOf } from '#confinement/rights.ts';
+import { rightsOf } from '#base/confinement/rights.ts';
+import { CodedError, toCodedError } from '#base/errors.ts';
+import { clearDirectory, systemErrorCode, systemFiles } from '#base/io/file-system.ts';
+import { watchProgress } from '#base/io/hang-detection.ts';
+import { crashOf } from '#base/ipc/crash.ts';
+import { startJob } from '#base/ipc/job.ts';
+import { killIfOrphaned } from '#base/ipc/lifecycle.ts';
+import { loadBytesPerMsMin } from '#base/limits.ts';
 import { describeRebuiltIndexes } from '#db/sqlite/damage.ts';
 import { uploadsDirectory } from '#db/storage/generations.ts';
-import { CodedError, toCodedError } from '#errors.ts';
-import { clearDirectory, systemErrorCode, systemFiles } from '#io/file-system.ts';
-import { watchProgress } from '#io/progress.ts';
-import { crashOf } from '#ipc/crash.ts';
-import { startJob } from '#ipc/job.ts';
-import { killIfOrphaned } from '#ipc/lifecycle.ts';
-import { loadBytesPerMsMin } from '#limits.ts';
 import type { LoadJob } from '#protocol/backend.ts';
 import { loadChecks } from './load-checks.ts';
 import type { LoadService } from './load-main.ts';

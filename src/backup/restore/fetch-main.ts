@@ -12,12 +12,12 @@ import { findUnarchived } from '#backup/store/damage.ts';
 import { readIdentities, withPatientStore } from '#backup/store/open-store.ts';
 import { commandPatienceMs, type Patience } from '#backup/store/patient-store.ts';
 import { runUndo, type UndoChoice } from '#backup/undo/run-undo.ts';
+import { CodedError, describeFailure } from '#base/errors.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { openStream } from '#base/io/file-streams.ts';
+import { openUnlinked, type UnlinkedFile } from '#base/io/large-file.ts';
+import { type ChunkRange, cancellable, readRange, serveJob, toJobError } from '#base/ipc/job.ts';
 import { newBackupPath } from '#db/backup/backup-path.ts';
-import { CodedError, describeFailure } from '#errors.ts';
-import { systemEffects } from '#io/effects.ts';
-import { openStream } from '#io/file-streams.ts';
-import { openUnlinked, type UnlinkedFile } from '#io/large-file.ts';
-import { type ChunkRange, cancellable, readRange, serveJob, toJobError } from '#ipc/job.ts';
 import {
   type ReplayOptions,
   type RestoredDatabase,

@@ -1,8 +1,8 @@
 // Starts the process that fetches and verifies a backup, and exposes the result for replication.
 
 import { credentialEnvironment } from '#backup/store/open-store.ts';
+import { type Job, startJob } from '#base/ipc/job.ts';
 import { processEnvironment } from '#config/process-environment.ts';
-import { type Job, startJob } from '#ipc/job.ts';
 import type { LoadableFile } from '#protocol/backend.ts';
 import type { BackupOrigin, FetchEvents, FetchService, RestoreFileInfo } from './fetch-main.ts';
 

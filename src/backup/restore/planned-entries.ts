@@ -15,7 +15,7 @@ import {
 import { overlappingSegments } from '#backup/forks/histories.ts';
 import type { Backup, Segment } from '#backup/store/object-names.ts';
 import { isUnusableObject } from '#backup/store/store-error.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import type { Entry } from '#raft/types.ts';
 import type { RestorePlan } from './target.ts';
 

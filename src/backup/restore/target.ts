@@ -20,8 +20,8 @@ import {
 import { type Catalog, ofClusters, type Run, rangeOf, rangesOf } from '#backup/store/catalog.ts';
 import { describeFork, headsOf, lineageOf } from '#backup/store/lineage.ts';
 import type { Backup } from '#backup/store/object-names.ts';
-import { CodedError } from '#errors.ts';
-import { formatTime } from '#io/time-text.ts';
+import { CodedError } from '#base/errors.ts';
+import { formatTime } from '#base/io/time-text.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 
 /** What to restore. By default, the newest state in the store. */

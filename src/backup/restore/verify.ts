@@ -3,8 +3,8 @@
 import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
 import { findLosses } from '#backup/store/damage.ts';
 import { type Backup, readManifest } from '#backup/store/object-names.ts';
-import { CodedError } from '#errors.ts';
-import { toJobError } from '#ipc/job.ts';
+import { CodedError } from '#base/errors.ts';
+import { toJobError } from '#base/ipc/job.ts';
 import { type ReplayOptions, type RestoredDatabase, restoreDatabase } from './replay.ts';
 import { isListed, type RestorePlan, type RestoreTarget, selectHistory } from './target.ts';
 

@@ -1,12 +1,12 @@
 // Estimates from the node's log how long a restore would take to replay the entries after a backup.
 // The archive would not do, because a node may have no key to read it.
 
-import { unreachable } from '#invariant.ts';
-import type { DurableLog } from '#log/durable-log.ts';
+import { unreachable } from '#base/invariant.ts';
 import { commandKindOf } from '#protocol/command-kind.ts';
 import { decodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import { type Entry, logIndex } from '#raft/types.ts';
+import type { DurableLog } from '#replication/raft-log/durable-log.ts';
 
 /** What a replay spends on an entry besides its SQL, whose CPU time is in whole milliseconds. */
 const entryMs = 0.25;

@@ -6,9 +6,9 @@ import { confinedSqlite } from '#backup/sqlite/sqlite-job.ts';
 import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
 import { withPatientStore } from '#backup/store/open-store.ts';
 import { jobPatienceMs } from '#backup/store/patient-store.ts';
-import { systemEffects } from '#io/effects.ts';
-import { lowerPriority } from '#io/proc.ts';
-import { cancellable, serveJob } from '#ipc/job.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { lowerPriority } from '#base/io/proc.ts';
+import { cancellable, serveJob } from '#base/ipc/job.ts';
 import { type BackupProgress, type BackupRun, type BackupTask, takeBackup } from './take-backup.ts';
 
 /** Store settings can contain credentials, so they are never command-line arguments. */

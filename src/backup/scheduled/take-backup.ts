@@ -36,13 +36,13 @@ import {
   shortClusterId,
   tryReadManifest,
 } from '#backup/store/object-names.ts';
+import { CodedError, describeFailure } from '#base/errors.ts';
+import { timeUntilDueMs } from '#base/io/clock.ts';
+import type { NodeEffects } from '#base/io/effects.ts';
+import { openUnlinked, readChunks } from '#base/io/large-file.ts';
 import { newBackupPath } from '#db/backup/backup-path.ts';
 import { prepareForUpload, spool, type UploadableBackup } from '#db/backup/compression.ts';
 import { generationsDirectory } from '#db/storage/database-files.ts';
-import { CodedError, describeFailure } from '#errors.ts';
-import { timeUntilDueMs } from '#io/clock.ts';
-import type { NodeEffects } from '#io/effects.ts';
-import { openUnlinked, readChunks } from '#io/large-file.ts';
 
 /** The source and options of a backup. */
 export interface BackupTask extends ArchiveIdentity {

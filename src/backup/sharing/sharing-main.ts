@@ -1,7 +1,7 @@
 // The process with which a voter tries its store. It exits when its IPC channel closes.
 import type { StoreSettings } from '#backup/store/backup-store.ts';
 import { withStore } from '#backup/store/open-store.ts';
-import { serveJob } from '#ipc/job.ts';
+import { serveJob } from '#base/ipc/job.ts';
 import type { ArchivePosition } from '#protocol/member.ts';
 import { requireArchived, requireWritable } from './try-store.ts';
 

@@ -8,8 +8,8 @@ import {
   writeObject,
 } from '#backup/store/backup-store.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
-import { CodedError } from '#errors.ts';
-import { withTimeout } from '#io/timers.ts';
+import { CodedError } from '#base/errors.ts';
+import { withTimeout } from '#base/io/timers.ts';
 import type { ArchivePosition } from '#protocol/member.ts';
 
 /** How long `stockade check` waits for a store. */

@@ -1,14 +1,15 @@
 // The writer trusts that an entry's SQL was authorized, but anyone who can write to the store can
 // add one. A connection has every function of an extension, listed or not.
+
+import { CodedError } from '#base/errors.ts';
+import { unreachable } from '#base/invariant.ts';
+import { operatorExtensions } from '#base/io/extension-list.ts';
 import { refuseUnlistedNames } from '#db/authorizer/extension-rules.ts';
-import { CodedError } from '#errors.ts';
-import { unreachable } from '#invariant.ts';
-import { operatorExtensions } from '#io/extension-list.ts';
+import { parseText } from '#db/sql/statement-text.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { commandKindOf } from '#protocol/command-kind.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/types.ts';
-import { parseText } from '#sql/statement-text.ts';
 
 /**
  * Refuses an archived entry that may use what `db.extensions` does not list. The writer itself

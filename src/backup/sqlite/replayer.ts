@@ -1,5 +1,10 @@
 // Applies archived entries to a backup. They go through the server's own writer, whose rules keep
 // SQL away from other files.
+
+import { CodedError } from '#base/errors.ts';
+import type { NodeEffects } from '#base/io/effects.ts';
+import { removeAll } from '#base/io/file-system.ts';
+import { Leftovers } from '#base/io/garbage-collector.ts';
 import { positionIn } from '#db/backup/backup-state.ts';
 import { dropInternalTables } from '#db/load/convert-file.ts';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
@@ -10,10 +15,6 @@ import type { Position } from '#db/storage/position.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { KeptWrite } from '#db/writer/session.ts';
 import type { AppliedBatch, CommittedEntry, Writer } from '#db/writer/writer.ts';
-import { CodedError } from '#errors.ts';
-import type { NodeEffects } from '#io/effects.ts';
-import { removeAll } from '#io/file-system.ts';
-import { Leftovers } from '#io/garbage-collector.ts';
 import type { Entry } from '#raft/types.ts';
 import { checkEntry } from './check-entry.ts';
 

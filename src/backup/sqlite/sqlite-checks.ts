@@ -1,9 +1,9 @@
 // What a SQLite job may send to its parent, which has the store's credentials.
 import * as Type from 'typebox';
 import { undoReportSchema } from '#backup/undo/report.ts';
-import type { ChildChecks } from '#ipc/child-channel.ts';
-import { fields, ignored, shapeOf, text } from '#json/message-shape.ts';
-import { count, hexDigits } from '#json/shapes.ts';
+import type { ChildChecks } from '#base/ipc/child-channel.ts';
+import { fields, ignored, shapeOf, text } from '#base/json/message-shape.ts';
+import { count, hexDigits } from '#base/json/shapes.ts';
 import type { SqliteService } from './sqlite-service.ts';
 
 const digest = hexDigits(64);

@@ -2,11 +2,11 @@
 // do that, which is confined to a directory of its own and gets neither.
 
 import { join } from 'node:path';
-import { rightsOf } from '#confinement/rights.ts';
-import { CodedError } from '#errors.ts';
-import { type FileSystem, isOrdinaryFile, removeAll, systemFiles } from '#io/file-system.ts';
-import type { Remote } from '#ipc/channel.ts';
-import { startJob } from '#ipc/job.ts';
+import { rightsOf } from '#base/confinement/rights.ts';
+import { CodedError } from '#base/errors.ts';
+import { type FileSystem, isOrdinaryFile, removeAll, systemFiles } from '#base/io/file-system.ts';
+import type { Remote } from '#base/ipc/channel.ts';
+import { startJob } from '#base/ipc/job.ts';
 import { sqliteChecks } from './sqlite-checks.ts';
 import type { SqliteService } from './sqlite-service.ts';
 

@@ -1,9 +1,9 @@
 // The confined process that opens databases for backups, restores and drills. Its parent removes
 // its files.
 
-import { systemEffects } from '#io/effects.ts';
-import { lowerPriority } from '#io/proc.ts';
-import { serveJob } from '#ipc/job.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { lowerPriority } from '#base/io/proc.ts';
+import { serveJob } from '#base/ipc/job.ts';
 import { createSqliteService, type SqliteService } from './sqlite-service.ts';
 
 const service = createSqliteService(systemEffects);

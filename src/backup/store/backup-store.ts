@@ -1,5 +1,5 @@
 // The interface and settings of a backup store: a flat namespace of atomically written objects.
-import { readBounded } from '#io/file-streams.ts';
+import { readBounded } from '#base/io/file-streams.ts';
 
 /** A local file to upload. It is read in chunks, possibly more than once. */
 export interface UploadSource {

@@ -1,10 +1,10 @@
 // A backup store in a local or mounted directory. Objects are written to a temporary file, synced
 // and renamed.
 import { join } from 'node:path';
-import { CodedError, messageOf } from '#errors.ts';
-import { type FileSystem, followLink, isDiskFull, systemErrorCode } from '#io/file-system.ts';
-import { readChunks } from '#io/large-file.ts';
-import { writeAccessHint } from '#io/write-access.ts';
+import { CodedError, messageOf } from '#base/errors.ts';
+import { type FileSystem, followLink, isDiskFull, systemErrorCode } from '#base/io/file-system.ts';
+import { readChunks } from '#base/io/large-file.ts';
+import { writeAccessHint } from '#base/io/write-access.ts';
 import type { BackupStore, UploadSource } from './backup-store.ts';
 import { StoreError } from './store-error.ts';
 

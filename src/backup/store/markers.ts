@@ -1,6 +1,6 @@
 // The small objects with which a cluster says what its backups and segments cannot
 // (docs/internals/formats/backup.md). Releases before 1.3 ignore them.
-import { unreachable } from '#invariant.ts';
+import { unreachable } from '#base/invariant.ts';
 import { type BackupStore, writeObject } from './backup-store.ts';
 
 /** `cluster` is a short ID. */

@@ -1,10 +1,10 @@
 // The names and manifests of the objects in a store (docs/internals/formats/backup.md). Neither is
 // encrypted, so a node can continue and prune its archive without a private key.
 import * as Type from 'typebox';
-import { CodedError } from '#errors.ts';
-import { parseJsonFile } from '#json/schema.ts';
-import { count, hexDigits } from '#json/shapes.ts';
-import { refuseNewerFormat } from '#version.ts';
+import { CodedError } from '#base/errors.ts';
+import { parseJsonFile } from '#base/json/schema.ts';
+import { count, hexDigits } from '#base/json/shapes.ts';
+import { refuseNewerFormat } from '#base/version.ts';
 import { type BackupStore, readObject } from './backup-store.ts';
 import { isUnusableObject } from './store-error.ts';
 

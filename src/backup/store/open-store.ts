@@ -2,13 +2,13 @@
 // be private because it can contain credentials.
 import { dirname, resolve } from 'node:path';
 import * as Type from 'typebox';
+import { CodedError, messageOf } from '#base/errors.ts';
+import { isLoopback } from '#base/identity/loopback.ts';
+import { type FileReader, type FileSystem, readStart, systemFiles } from '#base/io/file-system.ts';
+import { readPrivateFile } from '#base/io/private-path.ts';
+import { parseJsonFile } from '#base/json/schema.ts';
+import { closedObject, taggedUnion } from '#base/json/shapes.ts';
 import { processEnvironment } from '#config/process-environment.ts';
-import { CodedError, messageOf } from '#errors.ts';
-import { isLoopback } from '#identity/loopback.ts';
-import { type FileReader, type FileSystem, readStart, systemFiles } from '#io/file-system.ts';
-import { readPrivateFile } from '#io/private-path.ts';
-import { parseJsonFile } from '#json/schema.ts';
-import { closedObject, taggedUnion } from '#json/shapes.ts';
 import type { BackupStore, S3Settings, StoreSettings } from './backup-store.ts';
 import { openDirectoryStore } from './directory-store.ts';
 import { type Patience, PatientStore } from './patient-store.ts';

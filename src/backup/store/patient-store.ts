@@ -4,8 +4,8 @@
 // This is for work that would otherwise start from the beginning, such as a restore. The archiver
 // and the watch use the store directly: they repeat cheap requests, and report a failure at once.
 import { setTimeout as sleep } from 'node:timers/promises';
-import { messageOf } from '#errors.ts';
-import { backoffMs } from '#io/timers.ts';
+import { messageOf } from '#base/errors.ts';
+import { backoffMs } from '#base/io/timers.ts';
 import type { BackupStore, ByteRange, StoredObject } from './backup-store.ts';
 import { failureOf } from './store-error.ts';
 

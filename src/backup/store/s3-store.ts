@@ -7,8 +7,8 @@ import { Readable } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
 import { type CompletedPart, S3, S3ServiceException } from '@aws-sdk/client-s3';
 import { defaultProvider } from '@aws-sdk/credential-provider-node';
-import { CodedError } from '#errors.ts';
-import { jobChainBytes, withBoundedContext } from '#tls/secure-context.ts';
+import { CodedError } from '#base/errors.ts';
+import { jobChainBytes, withBoundedContext } from '#security/tls/secure-context.ts';
 import {
   type Attempt,
   type BackupStore,

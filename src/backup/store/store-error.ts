@@ -1,5 +1,5 @@
 // The error of a request to a store. Its kind tells a caller whether waiting can help.
-import { CodedError, type ErrorDetails } from '#errors.ts';
+import { CodedError, type ErrorDetails } from '#base/errors.ts';
 
 /**
  * - `busy`: the store throttles requests, or has a fault of its own.

@@ -3,7 +3,7 @@
 //
 // Each reversal has a row there. `now_N` is the value that column N of its table must have, and
 // `old_N` the value that it gets. The columns have no affinity, so no value is converted.
-import { quoteName } from '#sql/names.ts';
+import { quoteName } from '#db/sql/names.ts';
 import { differences, type Reversal } from './net-changes.ts';
 import type { Table, UniqueKey } from './schema.ts';
 

@@ -1,8 +1,8 @@
 // The statements with which an undo script checks that the database is still as expected. One that
 // fails names the table and the row, and undoes the whole script.
 import { exactLiteral } from '#db/backup/dump-sql.ts';
+import { foldCase } from '#db/sql/names.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
-import { foldCase } from '#sql/names.ts';
 import {
   type Batch,
   columnSql,

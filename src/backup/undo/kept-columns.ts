@@ -1,7 +1,7 @@
 // Columns such as `updated_at`, which an undo neither compares nor restores in an update. Every
 // edit changes them, so they would make every edited row a conflict.
-import { CodedError } from '#errors.ts';
-import { foldCase } from '#sql/names.ts';
+import { CodedError } from '#base/errors.ts';
+import { foldCase } from '#db/sql/names.ts';
 import type { Conflict, Reversal } from './net-changes.ts';
 import { positionsOf, type Schema, type Table } from './schema.ts';
 

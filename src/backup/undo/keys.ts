@@ -1,8 +1,8 @@
 // Compares the values of keys as SQLite does: 1 equals 1.0, a collation may ignore case or trailing
 // spaces, and the value of a child row first gets the affinity of its parent's column.
 import { exactLiteral, exactTextLiteral } from '#db/backup/dump-sql.ts';
+import { foldCase } from '#db/sql/names.ts';
 import { type Engine, noBindings } from '#db/sqlite/connection.ts';
-import { foldCase } from '#sql/names.ts';
 import type { Row } from './row-finder.ts';
 import { type ForeignKey, positionsOf, type Table } from './schema.ts';
 

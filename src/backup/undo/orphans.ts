@@ -1,7 +1,7 @@
 // The SQL with which an undo script checks that it leaves no new orphan. Foreign keys are off while
 // it runs, or a cascade could delete newer rows. `PRAGMA foreign_key_check` would scan whole tables
 // while other writes wait, and could not say which reversal is at fault.
-import { quoteName } from '#sql/names.ts';
+import { quoteName } from '#db/sql/names.ts';
 import { type Batch, joinedRows, locatorSql, tableSql } from './batches.ts';
 import { type ForeignKey, type KeyColumns, positionsOf } from './schema.ts';
 

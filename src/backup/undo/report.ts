@@ -1,8 +1,8 @@
 // What the SQLite job of an undo is asked, and what it tells its parent: a report, or a refusal.
 import * as Type from 'typebox';
-import { CodedError } from '#errors.ts';
-import { fields, flag, type Message, text, texts } from '#json/message-shape.ts';
-import { count } from '#json/shapes.ts';
+import { CodedError } from '#base/errors.ts';
+import { fields, flag, type Message, text, texts } from '#base/json/message-shape.ts';
+import { count } from '#base/json/shapes.ts';
 
 export interface UndoRequest {
   /** The entries to undo, ascending. */

@@ -1,5 +1,8 @@
 // Finds the rows that each entry of a replay has changed, by comparing pages as change capture
 // does. That includes all that triggers, foreign keys and REPLACE have done.
+
+import { invariant } from '#base/invariant.ts';
+import type { FileSystem, OpenFile } from '#base/io/file-system.ts';
 import { exactLiteral, exactTextLiteral } from '#db/backup/dump-sql.ts';
 import { PageVersions } from '#db/changes/page-versions.ts';
 import { changedRows, type RowChange } from '#db/changes/row-changes.ts';
@@ -7,8 +10,6 @@ import { decodeRow, readShapes, type Shapes, type TableShape } from '#db/changes
 import { TreeMap } from '#db/changes/tree-map.ts';
 import type { DatabasePaths } from '#db/storage/database-files.ts';
 import { WalTail, type WrittenPages } from '#db/storage/wal-tail.ts';
-import { invariant } from '#invariant.ts';
-import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import type { Table } from './schema.ts';
 
 /** The values of `Table.columns` as SQL literals, which are equal only if types and bytes are. */

@@ -7,9 +7,9 @@ import { type ReplayOptions, replayInJob } from '#backup/restore/replay.ts';
 import { planRestore, type RestoreTarget, selectRuns } from '#backup/restore/target.ts';
 import type { Catalog, Run } from '#backup/store/catalog.ts';
 import type { Segment } from '#backup/store/object-names.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
+import { parseText } from '#db/sql/statement-text.ts';
 import type { CommandKind } from '#protocol/command-kind.ts';
-import { parseText } from '#sql/statement-text.ts';
 import { cannotUndo, type UndoReport } from './report.ts';
 
 /** Which writes to undo. */

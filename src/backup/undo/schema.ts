@@ -1,5 +1,8 @@
 // What an undo needs to know about a schema: how rows are identified, and what links them.
 import { affinityOf } from '#db/changes/table-shapes.ts';
+import { foldCase } from '#db/sql/names.ts';
+import { isInternalName } from '#db/sql/statement-class.ts';
+import type { VirtualTable } from '#db/sql/virtual-tables.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
 import {
   columnsOf,
@@ -8,9 +11,6 @@ import {
   type StoredObject,
   tablesAmong,
 } from '#db/sqlite/schema-objects.ts';
-import { foldCase } from '#sql/names.ts';
-import { isInternalName } from '#sql/statement-class.ts';
-import type { VirtualTable } from '#sql/virtual-tables.ts';
 
 /** Columns with the collations under which they are unique. A rowid has none. */
 export type UniqueKey = readonly { readonly at: number; readonly collation: string | undefined }[];

@@ -2,10 +2,11 @@
 // while triggers and foreign keys are off, and check for orphans. Any failure undoes them all.
 //
 // Names and values may be an attacker's. They are always quoted, and never appear in a comment.
+
+import { quoteName } from '#db/sql/names.ts';
+import { scriptStatementOf } from '#db/sql/split-sql.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
 import type { StoredObject } from '#db/sqlite/schema-objects.ts';
-import { quoteName } from '#sql/names.ts';
-import { scriptStatementOf } from '#sql/split-sql.ts';
 import {
   type Batch,
   columnSql,

@@ -1,9 +1,9 @@
 // Tries an undo script on the replayed database, and rolls it back. SQLite itself thereby finds the
 // rows that a constraint or a foreign key forbids, whatever their collations and expressions.
 import { exactLiteral, exactTextLiteral } from '#db/backup/dump-sql.ts';
+import { quoteName } from '#db/sql/names.ts';
 import { type Engine, noBindings, type SqlValue, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError } from '#db/sqlite/machine-errors.ts';
-import { quoteName } from '#sql/names.ts';
 import {
   type Batch,
   columnSql,

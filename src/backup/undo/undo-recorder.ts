@@ -1,13 +1,13 @@
 // Watches a replay from the first chosen entry on. It collects the changed rows, notes what it
 // cannot follow, and refuses loads and changes of the schema.
 import type { ReplayObserver } from '#backup/sqlite/replayer.ts';
+import { invariant, unreachable } from '#base/invariant.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
 import { changedBytesMax } from '#db/changes/limits.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import type { KeptWrite } from '#db/writer/session.ts';
 import type { AppliedBatch } from '#db/writer/writer.ts';
-import { invariant, unreachable } from '#invariant.ts';
-import type { FileSystem } from '#io/file-system.ts';
 import { commandKindOf } from '#protocol/command-kind.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/types.ts';

@@ -1,11 +1,12 @@
 // An undo cannot see the rows of a virtual table, such as a full-text index. It leaves them to the
 // triggers that maintain them, and reports where those would not reverse what was done.
+
+import { foldCase, quoteName } from '#db/sql/names.ts';
+import { isDataChange } from '#db/sql/statement-class.ts';
+import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 import { type Engine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import type { StoredObject } from '#db/sqlite/schema-objects.ts';
 import type { KeptWrite } from '#db/writer/session.ts';
-import { foldCase, quoteName } from '#sql/names.ts';
-import { isDataChange } from '#sql/statement-class.ts';
-import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 import type { Schema, Table } from './schema.ts';
 
 /** The table that a statement may have changed without the row finder seeing it, if any. */

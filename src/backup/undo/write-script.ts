@@ -1,14 +1,15 @@
 // The last step of an undo in its SQLite job: it leaves out the conflicts, tries the rest, and
 // writes the script.
+
+import { invariant } from '#base/invariant.ts';
+import type { NodeEffects } from '#base/io/effects.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
+import { readChunks } from '#base/io/large-file.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { planScript } from '#db/load/plan-script.ts';
 import { readScript } from '#db/load/read-script.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { applySettings, readerSettings } from '#db/storage/connection-settings.ts';
-import { invariant } from '#invariant.ts';
-import type { NodeEffects } from '#io/effects.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import { readChunks } from '#io/large-file.ts';
 import { type Batch, batchesOf, countActions, tablesIn } from './batches.ts';
 import { suggestColumns } from './kept-columns.ts';
 import { type Conflict, withoutConflicts } from './net-changes.ts';

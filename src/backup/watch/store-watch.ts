@@ -6,8 +6,8 @@ import type { BackupContext } from '#backup/backup-context.ts';
 import { discardHint } from '#backup/forks/histories.ts';
 import type { Damage } from '#backup/store/damage.ts';
 import type { Backup } from '#backup/store/object-names.ts';
+import type { Sample } from '#base/telemetry/exposition.ts';
 import type { LeaderTask } from '#replication/leader-tasks.ts';
-import type { Sample } from '#telemetry/exposition.ts';
 import type { Inspection } from './inspect-store.ts';
 
 /** From the end of one inspection to the next. */

@@ -3,6 +3,10 @@
 
 import { resolve } from 'node:path';
 import { InvalidArgumentError } from '@commander-js/extra-typings';
+import { exitCodes } from '#base/command-line/exit-code.ts';
+import { listenForStop, report } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { requireInside } from '#cli/found-directory.ts';
@@ -16,10 +20,6 @@ import {
   withTargetNode,
 } from '#cli/target.ts';
 import { parseMemberArgument } from '#cluster/bootstrap/introduction.ts';
-import { exitCodes } from '#command-line/exit-code.ts';
-import { listenForStop, report } from '#command-line/process-io.ts';
-import { CodedError } from '#errors.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { readPassphraseOption } from './authority.ts';
 import { admitOffline } from './offline-admit.ts';
 import { admitJoiningNodes, withAdmissionOptions } from './online-admit.ts';

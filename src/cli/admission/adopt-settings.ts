@@ -1,9 +1,10 @@
 // Turns the settings that a new voter has received into its node.yaml and its store file.
+
+import { withYamlValues } from '#base/io/yaml-text.ts';
+import { parseMessage } from '#base/json/schema.ts';
 import { type JoinSettings, joinSettingsSchema } from '#cluster/join/join-settings.ts';
 import { scopeOf } from '#config/scopes.ts';
 import { settings } from '#config/settings.ts';
-import { withYamlValues } from '#io/yaml-text.ts';
-import { parseMessage } from '#json/schema.ts';
 
 const storeFileName = 'backups.json';
 const storeCaName = 'backups-ca.crt';

@@ -1,13 +1,13 @@
 // What `init` and `admit` do with the CA keys. A server process never opens them.
 
+import { CodedError } from '#base/errors.ts';
+import { nodeNameFrom } from '#base/identity/names.ts';
 import type { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { readPassphrase } from '#certs-tool/commands/options.ts';
 import { validateCsr } from '#certs-tool/pki/csr.ts';
 import { loopbackHosts } from '#certs-tool/pki/host.ts';
-import { CodedError } from '#errors.ts';
-import { nodeNameFrom } from '#identity/names.ts';
-import type { SignedCertificates, SignRequest } from '#ipc/admin-rpc.ts';
-import { certificateBlocksIn, publicKeyPinOf } from '#tls/certificate.ts';
+import type { SignedCertificates, SignRequest } from '#protocol/admin-rpc.ts';
+import { certificateBlocksIn, publicKeyPinOf } from '#security/tls/certificate.ts';
 
 /**
  * A token pins one CA. During a rotation the admitting node may have a certificate from the other

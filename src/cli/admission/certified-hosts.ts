@@ -3,10 +3,10 @@
 
 import { isIPv6 } from 'node:net';
 import { Option } from '@commander-js/extra-typings';
+import { splitList } from '#base/command-line/parsers.ts';
+import { CodedError } from '#base/errors.ts';
+import { parseHostPort } from '#base/io/host-port.ts';
 import { loopbackHosts, parseHosts } from '#certs-tool/pki/host.ts';
-import { splitList } from '#command-line/parsers.ts';
-import { CodedError } from '#errors.ts';
-import { parseHostPort } from '#io/host-port.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 
 /** @throws CodedError `config_invalid` for an invalid host */

@@ -1,7 +1,7 @@
 // Lets the operator verify a joining node's key by comparing fingerprints on two screens.
 
+import { CodedError } from '#base/errors.ts';
 import { confirm } from '#cli/confirm.ts';
-import { CodedError } from '#errors.ts';
 
 /** @throws CodedError `permission_denied` unless the operator enters "yes" */
 export const confirmFingerprint = async ({

@@ -3,16 +3,16 @@
 
 import { resolve } from 'node:path';
 import { Command } from '@commander-js/extra-typings';
+import { splitList } from '#base/command-line/parsers.ts';
+import { report } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { cryptoRandom } from '#base/io/random.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { httpPortOption, parseNodeName, peerPortOption } from '#cli/options.ts';
 import { newDirectoryOption, requirePath } from '#cli/target.ts';
-import { splitList } from '#command-line/parsers.ts';
-import { report } from '#command-line/process-io.ts';
-import { CodedError } from '#errors.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
-import type { AdminStatus } from '#ipc/admin-rpc.ts';
+import type { AdminStatus } from '#protocol/admin-rpc.ts';
 import { readPassphraseOption } from './authority.ts';
 import { nodeAddresses, requireFreeDirectory } from './node-location.ts';
 import { runNodeProcess } from './node-process.ts';

@@ -3,6 +3,12 @@
 // the directory as complete.
 
 import { join } from 'node:path';
+import { report } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import type { StoreId } from '#base/identity/names.ts';
+import { systemClock } from '#base/io/clock.ts';
+import { publicFileMode, systemErrorCode } from '#base/io/file-system.ts';
+import { type FileEffects, writeFileAtomically } from '#base/io/write-file-atomically.ts';
 import { createCsr } from '#certs-tool/pki/csr.ts';
 import {
   createDirectoryAtomically,
@@ -11,22 +17,24 @@ import {
 } from '#cli/atomic-directory.ts';
 import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { JoinResponse } from '#cluster/join/join-messages.ts';
-import { report } from '#command-line/process-io.ts';
 import { readForeignKeysSetting } from '#config/config.ts';
-import { formatMemberList, newIdentity, seedsFileName } from '#data-directory/identity-file.ts';
+import {
+  formatMemberList,
+  newIdentity,
+  seedsFileName,
+} from '#config/data-directory/identity-file.ts';
 import {
   readDirectoryIdentity,
   readPrivateText,
   writeIdentity,
-} from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import type { StoreId } from '#identity/names.ts';
-import { systemClock } from '#io/clock.ts';
-import { publicFileMode, systemErrorCode } from '#io/file-system.ts';
-import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
+} from '#config/data-directory/node-files.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
-import { newPrivateKey } from '#tls/build-certificate.ts';
-import { checkHttpsMaterial, checkPeerMaterial, type ExpectedNode } from '#tls/material.ts';
+import { newPrivateKey } from '#security/tls/build-certificate.ts';
+import {
+  checkHttpsMaterial,
+  checkPeerMaterial,
+  type ExpectedNode,
+} from '#security/tls/material.ts';
 import { adoptSettings } from './adopt-settings.ts';
 import { listDirectory, type NodeAddresses, requireFreeDirectory } from './node-location.ts';
 import { formatMemberConfig } from './prepare-first-node.ts';

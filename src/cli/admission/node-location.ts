@@ -1,6 +1,10 @@
 // Validates where a new node will run: its network addresses and its directory.
 
 import { isIP } from 'node:net';
+import { CodedError } from '#base/errors.ts';
+import { allAddresses } from '#base/io/addresses.ts';
+import { type FileSystem, systemErrorCode } from '#base/io/file-system.ts';
+import { parseHostPort } from '#base/io/host-port.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { formatAddress } from '#config/config.ts';
 import {
@@ -9,10 +13,6 @@ import {
   nextPort,
   requireDistinctAddresses,
 } from '#config/own-addresses.ts';
-import { CodedError } from '#errors.ts';
-import { allAddresses } from '#io/addresses.ts';
-import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
-import { parseHostPort } from '#io/host-port.ts';
 
 /** Addresses of one node, and the hosts its certificates name. */
 export interface NodeAddresses {

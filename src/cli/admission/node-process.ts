@@ -1,5 +1,8 @@
 // Starts and supervises the node of `init --admit` and `join`. The node runs in a separate process,
 // so it never sees the CA keys or the join token.
+
+import { listenForStop, report, type StopRequest } from '#base/command-line/process-io.ts';
+import { openAppend } from '#base/io/file-system.ts';
 import { unlessStopped, withLocalNode } from '#cli/cluster/admin-client.ts';
 import type { NodeDirectory } from '#cli/cluster/node-directory.ts';
 import {
@@ -8,9 +11,7 @@ import {
   superviseNode,
   waitForStart,
 } from '#cli/up/supervise.ts';
-import { listenForStop, report, type StopRequest } from '#command-line/process-io.ts';
-import { openAppend } from '#io/file-system.ts';
-import type { AdminStatus } from '#ipc/admin-rpc.ts';
+import type { AdminStatus } from '#protocol/admin-rpc.ts';
 import type { NodeAddresses } from './node-location.ts';
 
 const stopGraceMs = 15_000;

@@ -2,6 +2,12 @@
 // it. Certificates are either issued with the local CA keys or supplied by the operator.
 
 import { join, resolve } from 'node:path';
+import { report } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import { clusterIdFrom, nodeNameFrom } from '#base/identity/names.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { writeFileAtomically } from '#base/io/write-file-atomically.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { validateCsr } from '#certs-tool/pki/csr.ts';
 import { parseCertificate } from '#certs-tool/pki/parse.ts';
@@ -13,15 +19,9 @@ import {
   parseOfflineAdmission,
   parseOfflineRequest,
 } from '#cluster/join/offline-files.ts';
-import { report } from '#command-line/process-io.ts';
-import { readPublicText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
-import { systemEffects } from '#io/effects.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
-import type { AdminOfflineJoinResult, SignedCertificates } from '#ipc/admin-rpc.ts';
-import { keyPinOf, publicKeyPinOf } from '#tls/certificate.ts';
+import { readPublicText } from '#config/data-directory/node-files.ts';
+import type { AdminOfflineJoinResult, SignedCertificates } from '#protocol/admin-rpc.ts';
+import { keyPinOf, publicKeyPinOf } from '#security/tls/certificate.ts';
 import { requireNoRotation, signJoiningNode } from './authority.ts';
 import { certifiedHosts } from './certified-hosts.ts';
 import { confirmFingerprint, fingerprintOf } from './confirmation.ts';

@@ -4,6 +4,12 @@
 
 import { createPublicKey } from 'node:crypto';
 import { join } from 'node:path';
+import { report } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import { clusterIdFrom, nodeNameFrom } from '#base/identity/names.ts';
+import { publicFileMode } from '#base/io/file-system.ts';
+import { parseHostPort } from '#base/io/host-port.ts';
+import { type FileEffects, writeFileAtomically } from '#base/io/write-file-atomically.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import {
   formatOfflineRequest,
@@ -11,17 +17,11 @@ import {
   parseOfflineAdmission,
   parseOfflineRequest,
 } from '#cluster/join/offline-files.ts';
-import { report } from '#command-line/process-io.ts';
-import { identityFileName, parseIdentity } from '#data-directory/identity-file.ts';
-import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
-import { publicFileMode } from '#io/file-system.ts';
-import { parseHostPort } from '#io/host-port.ts';
-import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
+import { identityFileName, parseIdentity } from '#config/data-directory/identity-file.ts';
+import { readPrivateText, readPublicText } from '#config/data-directory/node-files.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
-import { publicKeyPinOf } from '#tls/certificate.ts';
-import type { ExpectedNode } from '#tls/material.ts';
+import { publicKeyPinOf } from '#security/tls/certificate.ts';
+import type { ExpectedNode } from '#security/tls/material.ts';
 import { fingerprintOf } from './confirmation.ts';
 import {
   completeJoiningDirectory,

@@ -3,6 +3,11 @@
 
 import { randomBytes } from 'node:crypto';
 import { type Command, Option, type OptionValues } from '@commander-js/extra-typings';
+import { durationIn } from '#base/command-line/parsers.ts';
+import { report, type StopRequest } from '#base/command-line/process-io.ts';
+import { CodedError, messageOf } from '#base/errors.ts';
+import type { NodeName } from '#base/identity/names.ts';
+import { withTimeout } from '#base/io/timers.ts';
 import type { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { passphraseOption } from '#certs-tool/commands/options.ts';
 import { parseCertificate } from '#certs-tool/pki/parse.ts';
@@ -10,18 +15,13 @@ import { type AdminClient, openAdminClient, unlessStopped } from '#cli/cluster/a
 import { deriveGrantKey } from '#cluster/join/grant-key.ts';
 import { formatJoinToken } from '#cluster/join/token.ts';
 import { tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
-import { durationIn } from '#command-line/parsers.ts';
-import { report, type StopRequest } from '#command-line/process-io.ts';
-import { CodedError, messageOf } from '#errors.ts';
-import type { NodeName } from '#identity/names.ts';
-import { withTimeout } from '#io/timers.ts';
 import type {
   AdminMember,
   SignedCertificates,
   Signer as SignerService,
   SignRequest,
-} from '#ipc/admin-rpc.ts';
-import { keyPinOf } from '#tls/certificate.ts';
+} from '#protocol/admin-rpc.ts';
+import { keyPinOf } from '#security/tls/certificate.ts';
 import { requireNoRotation, signJoiningNode } from './authority.ts';
 import { certifiedHosts, hostsOption } from './certified-hosts.ts';
 import { confirmFingerprint } from './confirmation.ts';

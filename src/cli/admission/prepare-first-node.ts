@@ -2,6 +2,9 @@
 // the configuration and the initial membership.
 
 import { join } from 'node:path';
+import type { ClusterId, NodeName } from '#base/identity/names.ts';
+import { publicFileMode } from '#base/io/file-system.ts';
+import type { FileEffects } from '#base/io/write-file-atomically.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import type { KeyedCertificate } from '#certs-tool/pki/authority.ts';
 import { parseCertificate } from '#certs-tool/pki/parse.ts';
@@ -13,12 +16,13 @@ import {
 import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { adminName, createAdministrator, formatNodeConfig } from '#cli/initial-files.ts';
 import { formatAddress } from '#config/config.ts';
-import { bootstrapFileName, formatMemberList, newIdentity } from '#data-directory/identity-file.ts';
-import { writeIdentity } from '#data-directory/node-files.ts';
-import type { ClusterId, NodeName } from '#identity/names.ts';
-import { publicFileMode } from '#io/file-system.ts';
-import type { FileEffects } from '#io/write-file-atomically.ts';
-import { authorityKinds, keyPinOf } from '#tls/certificate.ts';
+import {
+  bootstrapFileName,
+  formatMemberList,
+  newIdentity,
+} from '#config/data-directory/identity-file.ts';
+import { writeIdentity } from '#config/data-directory/node-files.ts';
+import { authorityKinds, keyPinOf } from '#security/tls/certificate.ts';
 import type { NodeAddresses } from './node-location.ts';
 
 export interface FirstNode {

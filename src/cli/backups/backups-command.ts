@@ -12,13 +12,13 @@ import { rangesOf, readCatalog } from '#backup/store/catalog.ts';
 import { findLosses } from '#backup/store/damage.ts';
 import { describeFork, headsOf } from '#backup/store/lineage.ts';
 import { shortClusterId } from '#backup/store/object-names.ts';
+import { report } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import { formatTime } from '#base/io/time-text.ts';
+import { formatTable } from '#base/text/table.ts';
 import { jsonOption } from '#cli/options.ts';
 import { targetCommand } from '#cli/target.ts';
-import { report } from '#command-line/process-io.ts';
 import { describeRebuiltIndexes } from '#db/sqlite/damage.ts';
-import { CodedError } from '#errors.ts';
-import { formatTime } from '#io/time-text.ts';
-import { formatTable } from '#text/table.ts';
 import { describeRestored, withReplay } from './replay-job.ts';
 import {
   clusterOption,

@@ -1,10 +1,10 @@
 // The options with which `history` and `undo` choose archived writes.
 
 import { InvalidArgumentError } from '@commander-js/extra-typings';
-import { idOfToken } from '#auth/credentials.ts';
+import { inform } from '#base/command-line/process-io.ts';
+import { parseAddressRange } from '#base/io/addresses.ts';
 import { targetCommand } from '#cli/target.ts';
-import { inform } from '#command-line/process-io.ts';
-import { parseAddressRange } from '#io/addresses.ts';
+import { idOfToken } from '#security/auth/credentials.ts';
 import {
   clusterOption,
   identityOption,

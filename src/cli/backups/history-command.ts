@@ -8,12 +8,12 @@ import { readCatalog } from '#backup/store/catalog.ts';
 import { findLosses } from '#backup/store/damage.ts';
 import type { TimelineId } from '#backup/store/object-names.ts';
 import { readIdentities } from '#backup/store/open-store.ts';
+import { isOutputClosed, report } from '#base/command-line/process-io.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { formatTime } from '#base/io/time-text.ts';
+import { escapeForTerminal } from '#base/text/escape.ts';
 import { jsonOption } from '#cli/options.ts';
-import { isOutputClosed, report } from '#command-line/process-io.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { formatTime } from '#io/time-text.ts';
 import type { Value } from '#protocol/command.ts';
-import { escapeForTerminal } from '#text/escape.ts';
 import { archiveCommand, warnOfUntraced } from './filter-options.ts';
 import { findStore, useStore } from './store-options.ts';
 

@@ -3,11 +3,11 @@
 import type { FetchEvents, FetchService } from '#backup/restore/fetch-main.ts';
 import { startFetchJob } from '#backup/restore/fetch-process.ts';
 import { describeOtherEngines } from '#backup/restore/other-engines.ts';
-import { ProgressReporter } from '#backup/restore/progress.ts';
+import { ProgressReporter } from '#backup/restore/progress-reporter.ts';
 import type { RestoredDatabase } from '#backup/restore/replay.ts';
-import { unescaped } from '#command-line/escaped-output.ts';
-import { formatTime } from '#io/time-text.ts';
-import type { Remote } from '#ipc/channel.ts';
+import { unescaped } from '#base/command-line/escaped-output.ts';
+import { formatTime } from '#base/io/time-text.ts';
+import type { Remote } from '#base/ipc/channel.ts';
 import { withTemporaryFile } from './verified-download.ts';
 
 /** Returns to the start of the line, and clears it. */

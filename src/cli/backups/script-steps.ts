@@ -1,12 +1,12 @@
 // Cuts SQL text into steps, each of which is one ordinary write. A step starts on a connection of
 // its own, so it repeats the pragmas that are in effect.
 
+import { payloadBytesMax } from '#base/limits.ts';
 import { leadingKeywords, leadingTokens, type ScriptStatement } from '#db/load/read-script.ts';
 import { classifyStatement, isPlainControl, type ScriptAction } from '#db/load/scan-script.ts';
-import { payloadBytesMax } from '#limits.ts';
+import { parseUserText } from '#db/sql/statement-text.ts';
+import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 import { scriptError } from '#protocol/load-errors.ts';
-import { parseUserText } from '#sql/statement-text.ts';
-import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 
 /** Consecutive statements of a script. */
 export interface Step {

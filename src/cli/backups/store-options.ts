@@ -5,18 +5,18 @@ import { InvalidArgumentError, Option } from '@commander-js/extra-typings';
 import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
 import { readStoreSettings, withPatientStore } from '#backup/store/open-store.ts';
 import { commandPatienceMs } from '#backup/store/patient-store.ts';
+import { integerIn } from '#base/command-line/parsers.ts';
+import { report } from '#base/command-line/process-io.ts';
+import { applyConfinement } from '#base/confinement/protections.ts';
+import { CodedError } from '#base/errors.ts';
+import { systemClock } from '#base/io/clock.ts';
+import { useExtensions } from '#base/io/extension-list.ts';
+import { followLink, systemFiles } from '#base/io/file-system.ts';
+import { parseTimeMs, timeFormat } from '#base/io/time-text.ts';
+import { parseDurationMs } from '#base/text/duration.ts';
 import { configFileOf } from '#cli/cluster/node-directory.ts';
 import { readTargetConfig } from '#cli/node-config.ts';
 import { findTarget, type TargetOptions } from '#cli/target.ts';
-import { integerIn } from '#command-line/parsers.ts';
-import { report } from '#command-line/process-io.ts';
-import { applyConfinement } from '#confinement/protections.ts';
-import { CodedError } from '#errors.ts';
-import { systemClock } from '#io/clock.ts';
-import { useExtensions } from '#io/extension-list.ts';
-import { followLink, systemFiles } from '#io/file-system.ts';
-import { parseTimeMs, timeFormat } from '#io/time-text.ts';
-import { parseDurationMs } from '#text/duration.ts';
 
 type StoreOptions = TargetOptions & {
   readonly store?: string | undefined;

@@ -4,13 +4,13 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { fetchChunks } from '#backup/fetch-backup.ts';
 import { confinedSqlite } from '#backup/sqlite/sqlite-job.ts';
-import { exitUnlessHandled } from '#command-line/default-signals.ts';
+import { exitUnlessHandled } from '#base/command-line/default-signals.ts';
+import { CodedError } from '#base/errors.ts';
+import { openStream } from '#base/io/file-streams.ts';
+import { readStart, removeAll, systemErrorCode, systemFiles } from '#base/io/file-system.ts';
+import { cryptoRandom } from '#base/io/random.ts';
 import type { FileContent } from '#db/backup/backup-state.ts';
 import { isGzip } from '#db/backup/compression.ts';
-import { CodedError } from '#errors.ts';
-import { openStream } from '#io/file-streams.ts';
-import { readStart, removeAll, systemErrorCode, systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
 
 /** False for a missing file, which the subsequent read reports. */
 const isGzipFile = (path: string): boolean => {

@@ -1,14 +1,14 @@
 // What a start does not check: that clients will accept the certificate, and that renewal can work.
 import { X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
+import { toCodedError } from '#base/errors.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { altNamesOf } from '#certs-tool/pki/parse.ts';
 import type { NodeConfig } from '#config/config.ts';
+import { readPublicText } from '#config/data-directory/node-files.ts';
 import { isWildcardAddress } from '#config/own-addresses.ts';
-import { readPublicText } from '#data-directory/node-files.ts';
-import { toCodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import { builtInAuthorityOf } from '#tls/certificate.ts';
+import { builtInAuthorityOf } from '#security/tls/certificate.ts';
 import { type CheckLine, checkLine } from './check-line.ts';
 
 /** Only for the HTTPS certificate, in PEM: peers know each other by name, not by host. */

@@ -1,11 +1,11 @@
 // The part of `stockade check` that needs a running node: what the cluster would survive, and what
 // could be restored if it did not.
 import { storeTrialMsMax } from '#backup/sharing/try-store.ts';
+import { CodedError } from '#base/errors.ts';
+import { withTimeout } from '#base/io/timers.ts';
 import { type AdminClient, openAdminClient } from '#cli/cluster/admin-client.ts';
 import { reportedAlarms } from '#cli/cluster/reported-alarms.ts';
-import { CodedError } from '#errors.ts';
-import { withTimeout } from '#io/timers.ts';
-import type { AdminStatus } from '#ipc/admin-rpc.ts';
+import type { AdminStatus } from '#protocol/admin-rpc.ts';
 import type { SafetyReport } from '#server/admin/safety-report.ts';
 import { type CheckLine, checkLine } from './check-line.ts';
 

@@ -2,19 +2,19 @@
 // security posture. Beside a running node it also says how safe the cluster is.
 
 import { isIP } from 'node:net';
-import { anonymousName, type FileUser } from '#auth/auth-file.ts';
+import { exitCodes } from '#base/command-line/exit-code.ts';
+import { report } from '#base/command-line/process-io.ts';
+import { isLoopback } from '#base/identity/loopback.ts';
+import { systemEffects } from '#base/io/effects.ts';
 import { configFileOf } from '#cli/cluster/node-directory.ts';
 import { addSettingOptions, readTargetConfig } from '#cli/node-config.ts';
 import { jsonOption } from '#cli/options.ts';
 import { findTarget, targetCommand } from '#cli/target.ts';
 import { tryListen } from '#cli/up/layout.ts';
-import { exitCodes } from '#command-line/exit-code.ts';
-import { report } from '#command-line/process-io.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type { Address } from '#config/own-addresses.ts';
 import { processEnvironment } from '#config/process-environment.ts';
-import { isLoopback } from '#identity/loopback.ts';
-import { systemEffects } from '#io/effects.ts';
+import { anonymousName, type FileUser } from '#security/auth/auth-file.ts';
 import { askRunningNode, checkCluster } from './check-cluster.ts';
 import type { CheckLine } from './check-line.ts';
 import { checkNode } from './check-node.ts';

@@ -1,5 +1,5 @@
 // One line of the report of `stockade check`.
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 
 /** The result of one check. */
 export interface CheckLine {

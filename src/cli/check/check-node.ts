@@ -2,36 +2,36 @@
 // once, and warn about certificates that expire soon.
 
 import { dirname, join } from 'node:path';
-import { authFileRulesOf, type FileUser, parseAuthFile } from '#auth/auth-file.ts';
+import { describeMissing, missingProtectionsHint } from '#base/confinement/protections.ts';
+import { CodedError } from '#base/errors.ts';
+import type { NodeEffects } from '#base/io/effects.ts';
+import { verifyExtension } from '#base/io/extension-list.ts';
+import { type FileSystem, systemErrorCode } from '#base/io/file-system.ts';
+import { requirePrivate } from '#base/io/private-path.ts';
+import { canWriteTo, writeAccessHint } from '#base/io/write-access.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
+import { readConfigurations } from '#config/data-directory/configuration-file.ts';
+import { plannedIdentity } from '#config/data-directory/create-identity.ts';
+import { type DirectoryIdentity, identityFileName } from '#config/data-directory/identity-file.ts';
+import { refuseLinkedDirectories } from '#config/data-directory/linked-directories.ts';
+import { hasSegments, requireLog } from '#config/data-directory/lost-log.ts';
+import { readIdentity, readPrivateText } from '#config/data-directory/node-files.ts';
+import { openHttpsMaterial, openPeerMaterial } from '#config/data-directory/tls-material.ts';
 import type { Address } from '#config/own-addresses.ts';
-import { describeMissing, missingProtectionsHint } from '#confinement/protections.ts';
-import { readConfigurations } from '#data-directory/configuration-file.ts';
-import { plannedIdentity } from '#data-directory/create-identity.ts';
-import { type DirectoryIdentity, identityFileName } from '#data-directory/identity-file.ts';
-import { refuseLinkedDirectories } from '#data-directory/linked-directories.ts';
-import { hasSegments, requireLog } from '#data-directory/lost-log.ts';
-import { readIdentity, readPrivateText } from '#data-directory/node-files.ts';
-import { openHttpsMaterial, openPeerMaterial } from '#data-directory/tls-material.ts';
 import { damageAdvice } from '#db/sqlite/damage.ts';
 import { currentDatabaseFiles, hasDatabase, headerMagic } from '#db/storage/database-files.ts';
-import { CodedError } from '#errors.ts';
-import type { NodeEffects } from '#io/effects.ts';
-import { verifyExtension } from '#io/extension-list.ts';
-import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
-import { requirePrivate } from '#io/private-path.ts';
-import { canWriteTo, writeAccessHint } from '#io/write-access.ts';
-import { recoverSegments } from '#log/recover-log.ts';
-import { confineChildren } from '#server/confine-children.ts';
-import { requireSafeEnvironment } from '#server/environment.ts';
-import { refuseAuthorityKeys } from '#server/startup-checks.ts';
+import { recoverSegments } from '#replication/raft-log/recover-log.ts';
+import { authFileRulesOf, type FileUser, parseAuthFile } from '#security/auth/auth-file.ts';
 import {
   type CertificateExpiry,
   describeExpiry,
   expiryStateOf,
   httpsExpiries,
   peerExpiries,
-} from '#tls/certificate-expiry.ts';
+} from '#security/tls/certificate-expiry.ts';
+import { confineChildren } from '#server/confine-children.ts';
+import { requireSafeEnvironment } from '#server/environment.ts';
+import { refuseAuthorityKeys } from '#server/startup-checks.ts';
 import { checkAdvertisedHost, checkAuthority } from './check-certificates.ts';
 import type { RunningNode } from './check-cluster.ts';
 import { type CheckLine, checkLine, failedLine } from './check-line.ts';

@@ -4,9 +4,9 @@ import { requireWritable, storeTrialMsMax, withinTime } from '#backup/sharing/tr
 import { type BackupStore, describeStore, type StoreSettings } from '#backup/store/backup-store.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
 import { readIdentities, readStoreSettings, withStore } from '#backup/store/open-store.ts';
+import { CodedError } from '#base/errors.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { CodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
 import type { SafetyReport } from '#server/admin/safety-report.ts';
 import { type CheckLine, checkLine, failedLine } from './check-line.ts';
 

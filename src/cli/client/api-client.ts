@@ -5,10 +5,10 @@ import { X509Certificate } from 'node:crypto';
 import type { Agent as HttpAgent, IncomingMessage } from 'node:http';
 import { Agent, request as httpsRequest, type RequestOptions } from 'node:https';
 import type { Readable } from 'node:stream';
-import { CodedError, type ErrorCode, isErrorCode } from '#errors.ts';
-import { readBounded } from '#io/file-streams.ts';
-import { plainHttp } from '#io/plain-http.ts';
-import { builtInAuthorityOf } from '#tls/certificate.ts';
+import { CodedError, type ErrorCode, isErrorCode } from '#base/errors.ts';
+import { readBounded } from '#base/io/file-streams.ts';
+import { plainHttp } from '#base/io/plain-http.ts';
+import { builtInAuthorityOf } from '#security/tls/certificate.ts';
 import {
   type ConnectionOptions,
   resolveConnection,

@@ -3,6 +3,10 @@
 
 import { join, resolve } from 'node:path';
 import * as Type from 'typebox';
+import { CodedError } from '#base/errors.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { parseYaml } from '#base/io/yaml-text.ts';
+import { parseMessage } from '#base/json/schema.ts';
 import { chooseLocalNode } from '#cli/cluster/admin-client.ts';
 import { nodeDirectory, type Target } from '#cli/cluster/node-directory.ts';
 import { requireInside, requirePrivateDirectory } from '#cli/found-directory.ts';
@@ -16,11 +20,7 @@ import {
   targetCommand,
 } from '#cli/target.ts';
 import { canPrompt, promptForSecrets, readSecretFile } from '#cli/users/secret-input.ts';
-import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { parseYaml } from '#io/yaml-text.ts';
-import { parseMessage } from '#json/schema.ts';
+import { readPrivateText, readPublicText } from '#config/data-directory/node-files.ts';
 
 /** A server and the credentials for it. */
 export interface ServerConnection {

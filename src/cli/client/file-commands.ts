@@ -1,7 +1,7 @@
 // `stockade backup` and `dump`: save the database through the HTTPS API.
 
+import { inform } from '#base/command-line/process-io.ts';
 import { verifyBackupFile } from '#cli/backups/verified-download.ts';
-import { inform } from '#command-line/process-io.ts';
 import { withClient } from './api-client.ts';
 import { clientCommand } from './connection-options.ts';
 import { saveBackup } from './transfer.ts';

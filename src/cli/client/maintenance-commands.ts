@@ -1,12 +1,12 @@
 // `stockade snapshot`, `reap`, `queries` and `kill`: maintenance through the HTTPS API.
 
 import * as Type from 'typebox';
+import { integerIn } from '#base/command-line/parsers.ts';
+import { CodedError } from '#base/errors.ts';
+import { clusterOverviewBody } from '#base/json/cluster-overview.ts';
+import { parseMessage } from '#base/json/schema.ts';
+import { formatTable } from '#base/text/table.ts';
 import { jsonOption } from '#cli/options.ts';
-import { integerIn } from '#command-line/parsers.ts';
-import { CodedError } from '#errors.ts';
-import { clusterOverviewBody } from '#json/cluster-overview.ts';
-import { parseMessage } from '#json/schema.ts';
-import { formatTable } from '#text/table.ts';
 import { type ApiClient, withClient } from './api-client.ts';
 import { clientCommand } from './connection-options.ts';
 

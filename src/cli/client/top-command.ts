@@ -1,10 +1,10 @@
 // `stockade top`: the statement statistics of the cluster.
 import { Option } from '@commander-js/extra-typings';
+import { integerIn } from '#base/command-line/parsers.ts';
+import { CodedError } from '#base/errors.ts';
+import type { ListedStatement, StatementList } from '#base/json/statement-statistics.ts';
+import { formatTable } from '#base/text/table.ts';
 import { jsonOption } from '#cli/options.ts';
-import { integerIn } from '#command-line/parsers.ts';
-import { CodedError } from '#errors.ts';
-import type { ListedStatement, StatementList } from '#json/statement-statistics.ts';
-import { formatTable } from '#text/table.ts';
 import { type ApiClient, withClient } from './api-client.ts';
 import { clientCommand } from './connection-options.ts';
 

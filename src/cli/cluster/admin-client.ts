@@ -2,11 +2,11 @@
 
 import { Socket } from 'node:net';
 import { join } from 'node:path';
-import { CodedError } from '#errors.ts';
-import { systemErrorCode } from '#io/file-system.ts';
-import { withSocketName } from '#io/platform.ts';
-import { adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
-import { Channel, type Remote } from '#ipc/channel.ts';
+import { CodedError } from '#base/errors.ts';
+import { systemErrorCode } from '#base/io/file-system.ts';
+import { withSocketName } from '#base/io/platform.ts';
+import { Channel, type Remote } from '#base/ipc/channel.ts';
+import { adminFrameBytesMax, adminSocketName } from '#protocol/admin-rpc.ts';
 import type { AdminService } from '#server/admin/admin-service.ts';
 
 export interface AdminClient extends Disposable {

@@ -4,16 +4,16 @@
 import { X509Certificate } from 'node:crypto';
 import { resolve } from 'node:path';
 import { InvalidArgumentError } from '@commander-js/extra-typings';
+import { CodedError } from '#base/errors.ts';
+import type { ClusterId } from '#base/identity/names.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import { parseNodeName } from '#cli/options.ts';
 import { dataDirectoryOf, findTarget, targetCommand } from '#cli/target.ts';
-import { readDirectoryIdentity, readPublicText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import type { ClusterId } from '#identity/names.ts';
-import { systemFiles } from '#io/file-system.ts';
-import type { AdminDeny } from '#ipc/admin-rpc.ts';
+import { readDirectoryIdentity, readPublicText } from '#config/data-directory/node-files.ts';
+import type { AdminDeny } from '#protocol/admin-rpc.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
-import { certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
-import { canonicalSerial, certificateIdOf } from '#tls/deny-list.ts';
+import { certificateIdentityOf, keyPinOf, purpose } from '#security/tls/certificate.ts';
+import { canonicalSerial, certificateIdOf } from '#security/tls/deny-list.ts';
 import { withLocalNode } from './admin-client.ts';
 
 /** Kept small, because every later configuration entry repeats the reason. */

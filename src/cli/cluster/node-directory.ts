@@ -1,6 +1,6 @@
 // The layout of the directory that `stockade init` and `stockade join` create.
 import { join, resolve } from 'node:path';
-import { followLink, systemFiles } from '#io/file-system.ts';
+import { followLink, systemFiles } from '#base/io/file-system.ts';
 
 /** The authority and administrator files exist only on the first node. */
 export type NodeDirectory = Readonly<ReturnType<typeof nodeDirectory>>;

@@ -1,13 +1,13 @@
 // `stockade purge`: takes all members through the steps that server/purge/purge.ts describes.
 
 import { Option } from '@commander-js/extra-typings';
+import { durationIn } from '#base/command-line/parsers.ts';
+import { inform } from '#base/command-line/process-io.ts';
+import { CodedError, describeFailure, toCodedError } from '#base/errors.ts';
 import { confirm } from '#cli/confirm.ts';
 import { targetCommand, withTargetNode } from '#cli/target.ts';
 import type { PurgeResult, PurgeStep } from '#cluster/peers/purge-messages.ts';
-import { durationIn } from '#command-line/parsers.ts';
-import { inform } from '#command-line/process-io.ts';
-import { CodedError, describeFailure, toCodedError } from '#errors.ts';
-import type { AdminStatus } from '#ipc/admin-rpc.ts';
+import type { AdminStatus } from '#protocol/admin-rpc.ts';
 import type { AdminClient } from './admin-client.ts';
 
 const progressIntervalMs = 5000;

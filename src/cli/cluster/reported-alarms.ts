@@ -1,7 +1,8 @@
 // The alarms in a node's status, with their advice. The admin socket sends each as `NAME: MESSAGE`,
 // which the commands of earlier releases understand too.
-import type { AdminMember } from '#ipc/admin-rpc.ts';
-import { adviceFor, worstFirst } from '#telemetry/alarm-table.ts';
+
+import { adviceFor, worstFirst } from '#base/telemetry/alarm-table.ts';
+import type { AdminMember } from '#protocol/admin-rpc.ts';
 
 export interface ReportedAlarm {
   readonly node: string;

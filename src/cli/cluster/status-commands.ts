@@ -1,17 +1,17 @@
 // `stockade status`, `nodes` and `ready`: the local node's view of itself and of the cluster.
 
+import { unescaped } from '#base/command-line/escaped-output.ts';
+import { exitCodes } from '#base/command-line/exit-code.ts';
+import { noLeaderHint } from '#base/command-line/hints.ts';
+import { isOutputClosed, listenForStop } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import { withTimeout } from '#base/io/timers.ts';
+import { escapeForTerminal } from '#base/text/escape.ts';
+import { formatBytes } from '#base/text/size.ts';
+import { formatTable } from '#base/text/table.ts';
 import { jsonOption } from '#cli/options.ts';
 import { targetCommand, withTargetNode } from '#cli/target.ts';
-import { unescaped } from '#command-line/escaped-output.ts';
-import { exitCodes } from '#command-line/exit-code.ts';
-import { noLeaderHint } from '#command-line/hints.ts';
-import { isOutputClosed, listenForStop } from '#command-line/process-io.ts';
-import { CodedError } from '#errors.ts';
-import { withTimeout } from '#io/timers.ts';
-import type { AdminMember, AdminStatus } from '#ipc/admin-rpc.ts';
-import { escapeForTerminal } from '#text/escape.ts';
-import { formatBytes } from '#text/size.ts';
-import { formatTable } from '#text/table.ts';
+import type { AdminMember, AdminStatus } from '#protocol/admin-rpc.ts';
 import type { AdminClient } from './admin-client.ts';
 import { reportedAlarms } from './reported-alarms.ts';
 

@@ -2,7 +2,7 @@
 // (docs/internals/helm-chart.md). Each command loads only its own code, because the sidecar stays
 // in memory.
 import { Command } from '@commander-js/extra-typings';
-import { runProgram } from '#command-line/program.ts';
+import { runProgram } from '#base/command-line/program.ts';
 import { parseRelease } from './release.ts';
 
 const program = new Command('stockade-kubernetes')

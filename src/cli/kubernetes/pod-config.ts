@@ -1,7 +1,7 @@
 // The node.yaml of a pod: the operator's settings, and those that the chart depends on.
 import { join } from 'node:path';
+import { CodedError } from '#base/errors.ts';
 import { type NodeConfig, parseConfig } from '#config/config.ts';
-import { CodedError } from '#errors.ts';
 import { paths, peerPaths } from './paths.ts';
 import { httpsPort, type Pod, peerPort, podsOf, type Release } from './release.ts';
 

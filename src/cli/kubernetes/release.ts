@@ -1,9 +1,9 @@
 // A release of the Helm chart, as its templates describe it to the pods and jobs, and the names
 // that follow from it.
 import * as Type from 'typebox';
-import { CodedError } from '#errors.ts';
-import { parseJsonFile } from '#json/schema.ts';
-import { count } from '#json/shapes.ts';
+import { CodedError } from '#base/errors.ts';
+import { parseJsonFile } from '#base/json/schema.ts';
+import { count } from '#base/json/shapes.ts';
 
 const anyObject = Type.Record(Type.String(), Type.Unknown());
 

@@ -1,5 +1,5 @@
 // What the shell needs of its connection to the database.
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import type { TransactionStatus } from '#http/hrana/stream.ts';
 import type { ShellResult } from './results.ts';
 

@@ -2,7 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import { finished } from 'node:stream/promises';
 import { CsvError, parse } from 'csv-parse';
-import { quoteName } from '#sql/names.ts';
+import { quoteName } from '#db/sql/names.ts';
 import type { Format } from './format.ts';
 
 /** `line` is where the record begins, from 1. Stop at the first `bad` one. */

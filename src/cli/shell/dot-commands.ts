@@ -1,15 +1,15 @@
 // The shell's dot commands. `.help` and tab completion are generated from the tables below.
 
 import stringWidth from 'string-width';
+import { inform } from '#base/command-line/process-io.ts';
+import { CodedError, messageOf } from '#base/errors.ts';
+import { formatTable } from '#base/text/table.ts';
 import { workTimeoutMs } from '#cli/client/api-client.ts';
 import { reap, takeSnapshot } from '#cli/client/maintenance-commands.ts';
 import { loadFile, saveBackup } from '#cli/client/transfer.ts';
-import { inform } from '#command-line/process-io.ts';
 import { closestName } from '#config/spelling.ts';
-import { CodedError, messageOf } from '#errors.ts';
-import { quoteString } from '#sql/names.ts';
-import { scriptStatementOf } from '#sql/split-sql.ts';
-import { formatTable } from '#text/table.ts';
+import { quoteString } from '#db/sql/names.ts';
+import { scriptStatementOf } from '#db/sql/split-sql.ts';
 import { levels } from './connection.ts';
 import { modes, setMode } from './format.ts';
 import { importCsv } from './import-csv.ts';

@@ -1,7 +1,7 @@
 // The shell starts without foreign keys, as sqlite3 does, while libSQL clients and the console
 // enforce them. A person who expects a DELETE to cascade has to be told.
 
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import type { ShellConnection } from './connection.ts';
 
 export const unenforcedKeysMessage =

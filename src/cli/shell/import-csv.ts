@@ -2,9 +2,9 @@
 // bad record, after importing all that precede it.
 
 import { resolve } from 'node:path';
-import { inform } from '#command-line/process-io.ts';
-import { CodedError } from '#errors.ts';
-import { foldCase, quoteName } from '#sql/names.ts';
+import { inform } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import { foldCase, quoteName } from '#db/sql/names.ts';
 import { type CsvRecord, lineCountOf, readCsvRecords } from './csv-records.ts';
 import { readInputFile } from './script.ts';
 import type { ShellSession } from './session.ts';

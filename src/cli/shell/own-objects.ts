@@ -1,8 +1,8 @@
 // Lets `.tables` and `.indexes` work for a user whose table rules hide sqlite_schema.
 
-import type { TableRules } from '#auth/table-rules.ts';
 import type { ApiClient } from '#cli/client/api-client.ts';
-import { quoteString } from '#sql/names.ts';
+import { quoteString } from '#db/sql/names.ts';
+import type { TableRules } from '#security/auth/table-rules.ts';
 
 /**
  * A table or subquery with the `type`, `name` and `tbl_name` of the objects that the user may see.

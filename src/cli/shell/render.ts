@@ -1,10 +1,10 @@
 // Formats result rows, in the output modes of sqlite3.
 import { isUtf8 } from 'node:buffer';
 import stringWidth from 'string-width';
+import { escapeForTerminal } from '#base/text/escape.ts';
+import { quoteName, quoteString } from '#db/sql/names.ts';
 import type { SqlValue } from '#db/sqlite/connection.ts';
 import { encodeValue } from '#db/sqlite/results.ts';
-import { quoteName, quoteString } from '#sql/names.ts';
-import { escapeForTerminal } from '#text/escape.ts';
 import type { Format } from './format.ts';
 import type { RowsResult } from './results.ts';
 

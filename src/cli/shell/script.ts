@@ -2,11 +2,11 @@
 // shell cannot keep that state, a script written for sqlite3 could otherwise change the wrong rows.
 
 import { isUtf8 } from 'node:buffer';
-import { CodedError, messageOf } from '#errors.ts';
+import { CodedError, messageOf } from '#base/errors.ts';
+import { openStream } from '#base/io/file-streams.ts';
+import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 import { splitSql } from '#http/hrana/sql-text.ts';
-import { openStream } from '#io/file-streams.ts';
 import { atOnce } from '#protocol/sliced.ts';
-import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 
 const lineFeed = 0x0a;
 

@@ -1,13 +1,13 @@
 // A shell session: collects input lines, runs statements and dot commands, and prints results. It
 // is independent of the terminal and also runs piped scripts.
 
+import { hintOf, noLeaderHint } from '#base/command-line/hints.ts';
+import { inform } from '#base/command-line/process-io.ts';
+import { CodedError, messageOf } from '#base/errors.ts';
+import { writeContent } from '#base/io/file-streams.ts';
+import { statementBytesMax } from '#base/limits.ts';
 import type { ApiClient } from '#cli/client/api-client.ts';
-import { hintOf, noLeaderHint } from '#command-line/hints.ts';
-import { inform } from '#command-line/process-io.ts';
-import { CodedError, messageOf } from '#errors.ts';
-import { writeContent } from '#io/file-streams.ts';
-import { statementBytesMax } from '#limits.ts';
-import { outlineOf, splitScript } from '#sql/split-sql.ts';
+import { outlineOf, splitScript } from '#db/sql/split-sql.ts';
 import {
   type ReportedLimits,
   type ShellConnection,

@@ -1,9 +1,9 @@
 // `stockade shell`: runs SQL interactively, from arguments or from standard input.
 
 import { Option } from '@commander-js/extra-typings';
+import { exitCodes } from '#base/command-line/exit-code.ts';
 import { type ApiClient, withClient } from '#cli/client/api-client.ts';
 import { clientCommand } from '#cli/client/connection-options.ts';
-import { exitCodes } from '#command-line/exit-code.ts';
 import { levels, type ShellConnection } from './connection.ts';
 import { type Format, type Mode, modes, setMode } from './format.ts';
 import type { ShellSession } from './session.ts';

@@ -1,11 +1,12 @@
 // The shell's connection on a libSQL stream. It adds what sqlite3 has and a stream lacks: a
 // savepoint that begins a transaction, and pragmas that outlive a lost transaction.
+
+import { CodedError } from '#base/errors.ts';
 import { type ApiClient, workTimeoutMs } from '#cli/client/api-client.ts';
-import { CodedError } from '#errors.ts';
+import { quoteName } from '#db/sql/names.ts';
+import { nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 import { type ClassifiedSql, firstKeyword, noOperation, splitSql } from '#http/hrana/sql-text.ts';
 import { atOnce } from '#protocol/sliced.ts';
-import { quoteName } from '#sql/names.ts';
-import { nameOf, tokensOf } from '#sql/tokenizer.ts';
 import {
   type ReportedLimits,
   type RunOptions,

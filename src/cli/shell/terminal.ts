@@ -3,11 +3,11 @@
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface, type Interface } from 'node:readline/promises';
-import { unescaped } from '#command-line/escaped-output.ts';
-import { exitCodes } from '#command-line/exit-code.ts';
-import { inform } from '#command-line/process-io.ts';
-import { readTextFile, writePrivateText } from '#io/file-streams.ts';
-import { escapeForTerminal } from '#text/escape.ts';
+import { unescaped } from '#base/command-line/escaped-output.ts';
+import { exitCodes } from '#base/command-line/exit-code.ts';
+import { inform } from '#base/command-line/process-io.ts';
+import { readTextFile, writePrivateText } from '#base/io/file-streams.ts';
+import { escapeForTerminal } from '#base/text/escape.ts';
 import type { TransactionState } from './connection.ts';
 import { dotCommands, nameOfCommand } from './dot-commands.ts';
 import { modes } from './format.ts';

@@ -1,13 +1,13 @@
 // `stockade up` with a directory that stays. The first run creates it, and later runs resume it.
 
 import { join, resolve } from 'node:path';
+import { listenForStop, report } from '#base/command-line/process-io.ts';
+import { followLink, removeAll, systemFiles } from '#base/io/file-system.ts';
+import { cryptoRandom } from '#base/io/random.ts';
 import { isNodeRunning } from '#cli/cluster/admin-client.ts';
 import { requirePrivateDirectory } from '#cli/found-directory.ts';
 import { requireHarmlessConfig } from '#cli/node-config.ts';
 import { foundTarget, requirePath } from '#cli/target.ts';
-import { listenForStop, report } from '#command-line/process-io.ts';
-import { followLink, removeAll, systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
 import { runApplication } from './application.ts';
 import { type UpLayout, upLayout } from './layout.ts';
 import { readManifest } from './manifest.ts';

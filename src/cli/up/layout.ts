@@ -2,10 +2,10 @@
 
 import { createServer, isIPv6 } from 'node:net';
 import { join } from 'node:path';
+import { bindHostOf } from '#base/io/addresses.ts';
+import { systemErrorCode } from '#base/io/file-system.ts';
 import { adminName } from '#cli/initial-files.ts';
 import { type Address, isWildcardAddress } from '#config/own-addresses.ts';
-import { bindHostOf } from '#io/addresses.ts';
-import { systemErrorCode } from '#io/file-system.ts';
 import type { SupervisedNode } from './supervise.ts';
 
 /** Paths of one node in the directory. */

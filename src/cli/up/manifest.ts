@@ -2,12 +2,12 @@
 
 import { join } from 'node:path';
 import * as Type from 'typebox';
+import { CodedError } from '#base/errors.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { parseMessage } from '#base/json/schema.ts';
 import { loopbackHosts, parseHost } from '#certs-tool/pki/host.ts';
 import { listDirectory } from '#cli/admission/node-location.ts';
-import { readPublicText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { parseMessage } from '#json/schema.ts';
+import { readPublicText } from '#config/data-directory/node-files.ts';
 import type { UpOptions } from './options.ts';
 
 const formatVersion = 1;

@@ -1,9 +1,9 @@
 // Starts the nodes of a `stockade up` cluster, and keeps its cluster.json current.
 
+import { openAppend, systemFiles } from '#base/io/file-system.ts';
+import { cryptoRandom } from '#base/io/random.ts';
+import { writeFileAtomically } from '#base/io/write-file-atomically.ts';
 import { requireUsableBudget } from '#config/node-memory.ts';
-import { openAppend, systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { formatClusterFile, type NodeLayout, type UpLayout } from './layout.ts';
 import { type SupervisedNode, type SupervisorEvents, superviseNode } from './supervise.ts';
 

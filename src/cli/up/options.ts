@@ -2,11 +2,11 @@
 
 import { isIP } from 'node:net';
 import { Command, InvalidArgumentError, Option } from '@commander-js/extra-typings';
+import { integerIn } from '#base/command-line/parsers.ts';
+import { expandSize } from '#base/text/size.ts';
 import { normalizeAddress } from '#certs-tool/pki/host.ts';
 import { hostsOption } from '#cli/admission/certified-hosts.ts';
 import { newDirectoryOption } from '#cli/target.ts';
-import { integerIn } from '#command-line/parsers.ts';
-import { expandSize } from '#text/size.ts';
 
 export const nodesDefault = 3;
 export const portBaseDefault = 4001;

@@ -3,7 +3,7 @@
 import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import { tryListen, type UpLayout, upLayout } from './layout.ts';
 
 /** Below the ports that the system gives to outgoing connections, which could take one of ours. */

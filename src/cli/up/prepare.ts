@@ -2,7 +2,11 @@
 // configuration for each node.
 
 import { basename, join } from 'node:path';
-import { newToken } from '#auth/credentials.ts';
+import { nodeNameFrom } from '#base/identity/names.ts';
+import { systemClock } from '#base/io/clock.ts';
+import { publicFileMode } from '#base/io/file-system.ts';
+import type { Random } from '#base/io/random.ts';
+import type { FileEffects } from '#base/io/write-file-atomically.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { loopbackHosts, parseHosts } from '#certs-tool/pki/host.ts';
 import { writeNodeCertificates, writePair } from '#cli/admission/prepare-first-node.ts';
@@ -13,14 +17,10 @@ import {
   formatMemberList,
   newIdentity,
   seedsFileName,
-} from '#data-directory/identity-file.ts';
-import { writeIdentity } from '#data-directory/node-files.ts';
-import { nodeNameFrom } from '#identity/names.ts';
-import { systemClock } from '#io/clock.ts';
-import { publicFileMode } from '#io/file-system.ts';
-import type { Random } from '#io/random.ts';
-import type { FileEffects } from '#io/write-file-atomically.ts';
+} from '#config/data-directory/identity-file.ts';
+import { writeIdentity } from '#config/data-directory/node-files.ts';
 import type { MemberRecord } from '#protocol/member.ts';
+import { newToken } from '#security/auth/credentials.ts';
 import { localHostOf, type NodeLayout, type UpLayout, upLayout } from './layout.ts';
 import { formatManifest } from './manifest.ts';
 

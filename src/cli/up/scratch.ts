@@ -5,9 +5,9 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { tmpdir } from 'node:os';
 import { resolve } from 'node:path';
-import { report } from '#command-line/process-io.ts';
+import { report } from '#base/command-line/process-io.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import { processEnvironment } from '#config/process-environment.ts';
-import { systemFiles } from '#io/file-system.ts';
 
 /**
  * A shell cleans up when its input ends, because that also happens if this program is killed, as by

@@ -2,15 +2,15 @@
 
 import { Agent, request } from 'node:https';
 import { createSecureContext } from 'node:tls';
+import { report, type StopRequest } from '#base/command-line/process-io.ts';
+import { isLoopback } from '#base/identity/loopback.ts';
+import { systemClock } from '#base/io/clock.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { pollUntil } from '#base/io/timers.ts';
 import { listDirectory } from '#cli/admission/node-location.ts';
 import { withClient } from '#cli/client/api-client.ts';
 import { loadFile } from '#cli/client/transfer.ts';
-import { report, type StopRequest } from '#command-line/process-io.ts';
-import { readPublicText } from '#data-directory/node-files.ts';
-import { isLoopback } from '#identity/loopback.ts';
-import { systemClock } from '#io/clock.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { pollUntil } from '#io/timers.ts';
+import { readPublicText } from '#config/data-directory/node-files.ts';
 import { exitCodeOfSignal, runApplication } from './application.ts';
 import type { NodeLayout, UpLayout } from './layout.ts';
 import { writeClusterFile } from './nodes.ts';

@@ -3,11 +3,11 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { report, type StopRequest } from '#command-line/process-io.ts';
+import { report, type StopRequest } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import { backoffMs } from '#base/io/timers.ts';
+import { runtimeEnvironment, runtimeOptions, smallYoungGeneration } from '#base/ipc/child.ts';
 import { extraCaEnvironment, proxyEnvironment } from '#config/process-environment.ts';
-import { CodedError } from '#errors.ts';
-import { backoffMs } from '#io/timers.ts';
-import { runtimeEnvironment, runtimeOptions, smallYoungGeneration } from '#ipc/child.ts';
 
 const program = fileURLToPath(new URL('../main.ts', import.meta.url));
 

@@ -1,11 +1,11 @@
 // `stockade up --temporary`: a cluster on free ports, of which nothing remains.
 
 import { join } from 'node:path';
-import { bcryptCostMin } from '#auth/credentials.ts';
-import { inform, listenForStop } from '#command-line/process-io.ts';
-import { readTextFile } from '#io/file-streams.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
+import { inform, listenForStop } from '#base/command-line/process-io.ts';
+import { readTextFile } from '#base/io/file-streams.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { cryptoRandom } from '#base/io/random.ts';
+import { bcryptCostMin } from '#security/auth/credentials.ts';
 import { upLayout } from './layout.ts';
 import { memoryOptionFor, startNodes } from './nodes.ts';
 import type { UpOptions } from './options.ts';

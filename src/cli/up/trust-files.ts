@@ -1,9 +1,9 @@
 // Keeps the CA files that clients of a `stockade up` cluster use equal to those of its nodes.
 import { dirname, join } from 'node:path';
+import { publicFileMode, systemFiles } from '#base/io/file-system.ts';
+import { replaceFiles } from '#base/io/write-file-atomically.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
-import { readPublicText } from '#data-directory/node-files.ts';
-import { publicFileMode, systemFiles } from '#io/file-system.ts';
-import { replaceFiles } from '#io/write-file-atomically.ts';
+import { readPublicText } from '#config/data-directory/node-files.ts';
 import { upLayout } from './layout.ts';
 
 /** Copies the CA files of the node in `directory`. Does nothing unless `stockade up` created it. */

@@ -3,11 +3,11 @@
 // A test run waits for this program each time. So it loads little before it starts the node's
 // process, and imports the rest while that process loads its own code.
 
+import { report } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import { followLink, systemFiles } from '#base/io/file-system.ts';
+import { developmentOnlyNotice, isLinuxWithProc } from '#base/io/platform.ts';
 import { usesDefaultDirectory } from '#cli/target.ts';
-import { report } from '#command-line/process-io.ts';
-import { CodedError } from '#errors.ts';
-import { followLink, systemFiles } from '#io/file-system.ts';
-import { developmentOnlyNotice, isLinuxWithProc } from '#io/platform.ts';
 import { defineUpCommand } from './options.ts';
 import { runTemporaryCluster } from './temporary-cluster.ts';
 

@@ -2,23 +2,23 @@
 
 import { dirname, resolve } from 'node:path';
 import { Option } from '@commander-js/extra-typings';
+import { CodedError } from '#base/errors.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { followLink, systemErrorCode } from '#base/io/file-system.ts';
+import { writeFileAtomically, writeNewFile } from '#base/io/write-file-atomically.ts';
+import { nodeDirectory } from '#cli/cluster/node-directory.ts';
+import { requireInside } from '#cli/found-directory.ts';
+import { readTargetConfig } from '#cli/node-config.ts';
+import { findTarget, type TargetOptions, targetCommand } from '#cli/target.ts';
+import { readPrivateText } from '#config/data-directory/node-files.ts';
+import { closestName } from '#config/spelling.ts';
 import {
   type AuthFileRules,
   authFileRulesOf,
   lenientRules,
   parseAuthFile,
-} from '#auth/auth-file.ts';
-import type { UserEntry } from '#auth/auth-file-schema.ts';
-import { nodeDirectory } from '#cli/cluster/node-directory.ts';
-import { requireInside } from '#cli/found-directory.ts';
-import { readTargetConfig } from '#cli/node-config.ts';
-import { findTarget, type TargetOptions, targetCommand } from '#cli/target.ts';
-import { closestName } from '#config/spelling.ts';
-import { readPrivateText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { systemEffects } from '#io/effects.ts';
-import { followLink, systemErrorCode } from '#io/file-system.ts';
-import { writeFileAtomically, writeNewFile } from '#io/write-file-atomically.ts';
+} from '#security/auth/auth-file.ts';
+import type { UserEntry } from '#security/auth/auth-file-schema.ts';
 
 export const authFileOption = new Option('--file <FILE>', 'the auth file');
 

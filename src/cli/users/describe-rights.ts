@@ -1,7 +1,7 @@
 // Says what a user can do, as the result of its permissions and rules together.
 
-import type { UserEntry } from '#auth/auth-file-schema.ts';
-import type { Permission } from '#auth/principal.ts';
+import type { UserEntry } from '#security/auth/auth-file-schema.ts';
+import type { Permission } from '#security/auth/principal.ts';
 
 /** A heading and one indented line for each right, without a final line break. */
 export const describeRights = (user: UserEntry): string => {

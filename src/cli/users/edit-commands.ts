@@ -1,11 +1,11 @@
 // `stockade user add`, `passwd`, `remove`, `grant`, `revoke`, `rules`.
 
 import { dirname } from 'node:path';
-import type { UserEntry } from '#auth/auth-file-schema.ts';
+import { CodedError } from '#base/errors.ts';
+import { isUserName } from '#base/identity/names.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
-import { CodedError } from '#errors.ts';
-import { isUserName } from '#identity/names.ts';
-import { systemFiles } from '#io/file-system.ts';
+import type { UserEntry } from '#security/auth/auth-file-schema.ts';
 import {
   mayCreateAuthFile,
   replaceUser,

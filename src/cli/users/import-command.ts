@@ -1,16 +1,16 @@
 // Commands on a whole set of users: `stockade user import`, `apply` and `export`.
 
 import * as Type from 'typebox';
-import { lenientRules, parseAuthFile } from '#auth/auth-file.ts';
-import type { UserEntry } from '#auth/auth-file-schema.ts';
-import { userSchema } from '#auth/auth-file-schema.ts';
-import { bcryptCostOf, passwordProblem } from '#auth/credentials.ts';
-import { hashPassword } from '#auth/hash-password.ts';
-import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { systemEffects } from '#io/effects.ts';
-import { parseJsonFile } from '#json/schema.ts';
-import { closedObject } from '#json/shapes.ts';
+import { CodedError } from '#base/errors.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { parseJsonFile } from '#base/json/schema.ts';
+import { closedObject } from '#base/json/shapes.ts';
+import { readPrivateText, readPublicText } from '#config/data-directory/node-files.ts';
+import { lenientRules, parseAuthFile } from '#security/auth/auth-file.ts';
+import type { UserEntry } from '#security/auth/auth-file-schema.ts';
+import { userSchema } from '#security/auth/auth-file-schema.ts';
+import { bcryptCostOf, passwordProblem } from '#security/auth/credentials.ts';
+import { hashPassword } from '#security/auth/hash-password.ts';
 import {
   type AuthFileOptions,
   formatUsers,

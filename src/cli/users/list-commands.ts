@@ -1,17 +1,17 @@
 // `stockade user list` and `stockade user check`.
 
+import { systemEffects } from '#base/io/effects.ts';
+import { formatTable } from '#base/text/table.ts';
+import { jsonOption } from '#cli/options.ts';
+import { readPrivateText } from '#config/data-directory/node-files.ts';
 import {
   type AuthFileRules,
   anonymousPermissionsDefault,
   type FileUser,
   parseAuthFile,
-} from '#auth/auth-file.ts';
-import type { UserEntry } from '#auth/auth-file-schema.ts';
-import { bcryptCostDefault } from '#auth/credentials.ts';
-import { jsonOption } from '#cli/options.ts';
-import { readPrivateText } from '#data-directory/node-files.ts';
-import { systemEffects } from '#io/effects.ts';
-import { formatTable } from '#text/table.ts';
+} from '#security/auth/auth-file.ts';
+import type { UserEntry } from '#security/auth/auth-file-schema.ts';
+import { bcryptCostDefault } from '#security/auth/credentials.ts';
 import { parseUsers, resolveAuthFile, userCommand } from './auth-file-edit.ts';
 import { warnOfRefusedViews } from './rule-warnings.ts';
 import { openUserStore } from './user-store.ts';

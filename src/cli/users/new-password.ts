@@ -1,9 +1,10 @@
 // Obtains a new password and rejects weak ones. The minimum length follows OWASP ASVS 5, 6.2.1: 15
 // characters, or 8 with --allow-short.
-import { passwordProblem } from '#auth/credentials.ts';
-import { hashPassword } from '#auth/hash-password.ts';
-import { CodedError } from '#errors.ts';
-import { systemEffects } from '#io/effects.ts';
+
+import { CodedError } from '#base/errors.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { passwordProblem } from '#security/auth/credentials.ts';
+import { hashPassword } from '#security/auth/hash-password.ts';
 import { userCommand } from './auth-file-edit.ts';
 import { canPrompt, promptForSecrets, readSecretFile } from './secret-input.ts';
 

@@ -2,13 +2,13 @@
 // on each table, without running them, and the rules judge the results as they would a request.
 // These are only warnings, because users are often created before the first migration.
 
-import type { UserEntry } from '#auth/auth-file-schema.ts';
-import { TableRules } from '#auth/table-rules.ts';
+import { inform } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
-import { inform } from '#command-line/process-io.ts';
-import { CodedError } from '#errors.ts';
+import { foldCase, quoteName } from '#db/sql/names.ts';
 import type { AuthorizationOptions, AuthorizationResult } from '#protocol/authorization.ts';
-import { foldCase, quoteName } from '#sql/names.ts';
+import type { UserEntry } from '#security/auth/auth-file-schema.ts';
+import { TableRules } from '#security/auth/table-rules.ts';
 
 type Analyze = (
   texts: readonly string[],

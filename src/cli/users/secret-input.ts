@@ -1,9 +1,9 @@
 // Reads secrets from the terminal, a file or standard input. They are never taken from arguments,
 // which other users of the machine can see.
-import { readStandardInput } from '#command-line/process-io.ts';
-import { CodedError } from '#errors.ts';
-import { systemEffects } from '#io/effects.ts';
-import { readPrivateFile } from '#io/private-path.ts';
+import { readStandardInput } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { readPrivateFile } from '#base/io/private-path.ts';
 
 /** A password has at most 72 bytes. The rest allows for whitespace added by an editor. */
 const secretBytesMax = 4096;

@@ -1,13 +1,13 @@
 // `stockade user signer add`, `list` and `revoke`: whose JSON Web Tokens log in as a user.
 
 import { Command, InvalidArgumentError } from '@commander-js/extra-typings';
-import type { SignerEntry } from '#auth/auth-file-schema.ts';
-import { describeSigner, type Signer, signerFrom } from '#auth/jwt/signer.ts';
+import { CodedError } from '#base/errors.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { formatTable } from '#base/text/table.ts';
 import { jsonOption } from '#cli/options.ts';
-import { readPublicText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { systemEffects } from '#io/effects.ts';
-import { formatTable } from '#text/table.ts';
+import { readPublicText } from '#config/data-directory/node-files.ts';
+import type { SignerEntry } from '#security/auth/auth-file-schema.ts';
+import { describeSigner, type Signer, signerFrom } from '#security/auth/jwt/signer.ts';
 import { replaceUser, requireUser, userCommand } from './auth-file-edit.ts';
 import { openUserStore } from './user-store.ts';
 

@@ -2,13 +2,13 @@
 // its digest is stored.
 
 import { Command, Option } from '@commander-js/extra-typings';
-import type { TokenEntry } from '#auth/auth-file-schema.ts';
-import { idOfToken, newToken } from '#auth/credentials.ts';
+import { durationIn } from '#base/command-line/parsers.ts';
+import { CodedError } from '#base/errors.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { formatTable } from '#base/text/table.ts';
 import { jsonOption } from '#cli/options.ts';
-import { durationIn } from '#command-line/parsers.ts';
-import { CodedError } from '#errors.ts';
-import { systemEffects } from '#io/effects.ts';
-import { formatTable } from '#text/table.ts';
+import type { TokenEntry } from '#security/auth/auth-file-schema.ts';
+import { idOfToken, newToken } from '#security/auth/credentials.ts';
 import { replaceUser, requireUser, userCommand } from './auth-file-edit.ts';
 import { parsePermissions } from './user-options.ts';
 import { openUserStore } from './user-store.ts';

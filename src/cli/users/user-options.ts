@@ -1,12 +1,12 @@
 // Options and argument parsers shared by the `stockade user` commands.
 
 import { type Command, Option } from '@commander-js/extra-typings';
-import type { UserEntry } from '#auth/auth-file-schema.ts';
-import { isPermission, type Permission, permissionNames } from '#auth/principal.ts';
-import { libsqlReadLevels } from '#auth/user-limits.ts';
-import { durationIn, splitList } from '#command-line/parsers.ts';
+import { durationIn, splitList } from '#base/command-line/parsers.ts';
+import { CodedError } from '#base/errors.ts';
 import { closestName } from '#config/spelling.ts';
-import { CodedError } from '#errors.ts';
+import type { UserEntry } from '#security/auth/auth-file-schema.ts';
+import { isPermission, type Permission, permissionNames } from '#security/auth/principal.ts';
+import { libsqlReadLevels } from '#security/auth/user-limits.ts';
 import type { AuthFileOptions } from './auth-file-edit.ts';
 
 /** Parses a time limit to milliseconds. Empty text, which removes the limit, becomes 0. */

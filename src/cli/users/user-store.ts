@@ -1,17 +1,17 @@
 // Where `stockade user` reads and writes users: the running cluster, or else an auth file.
 
 import { dirname, join } from 'node:path';
-import { usersDigest } from '#auth/auth-file.ts';
-import type { UserEntry } from '#auth/auth-file-schema.ts';
-import { bcryptCostOf } from '#auth/credentials.ts';
-import { hashPassword } from '#auth/hash-password.ts';
-import { newerRulesIn } from '#auth/rule-abilities.ts';
+import { CodedError } from '#base/errors.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { findTarget } from '#cli/target.ts';
-import { CodedError } from '#errors.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { replicatedUsersMarker, type UsersChange } from '#ipc/admin-rpc.ts';
+import { replicatedUsersMarker, type UsersChange } from '#protocol/admin-rpc.ts';
+import { usersDigest } from '#security/auth/auth-file.ts';
+import type { UserEntry } from '#security/auth/auth-file-schema.ts';
+import { bcryptCostOf } from '#security/auth/credentials.ts';
+import { hashPassword } from '#security/auth/hash-password.ts';
+import { newerRulesIn } from '#security/auth/rule-abilities.ts';
 import {
   type AuthFileOptions,
   createAuthFile,

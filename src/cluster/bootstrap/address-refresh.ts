@@ -1,17 +1,18 @@
 // Finds members whose address has changed. While a member is unreachable, or none is known, this
 // node exchanges introductions with every discovered address. It accepts a new address only if the
 // node's key and store ID match the cluster record.
+
+import { type ClusterId, storeIdFrom } from '#base/identity/names.ts';
+import type { Random } from '#base/io/random.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import type { MemberRefusal, Members } from '#cluster/membership/members.ts';
 import { peerPermissions } from '#cluster/peers/peer-permissions.ts';
 import type { Peers } from '#cluster/peers/peers.ts';
 import type { NodeConfig } from '#config/config.ts';
-import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
-import { type ClusterId, storeIdFrom } from '#identity/names.ts';
-import type { Random } from '#io/random.ts';
+import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
 import type { LeaderTasks } from '#replication/leader-tasks.ts';
-import type { AuthenticatedNode } from '#tls/peer-identity.ts';
-import type { PeerMaterial } from '#tls/tls-options.ts';
+import type { AuthenticatedNode } from '#security/tls/peer-identity.ts';
+import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import { type Introduction, ownInitialMember } from './introduction.ts';
 import { type Contact, contactAll, respondToIntroduction } from './introduction-exchange.ts';
 

@@ -2,23 +2,23 @@
 // peer port serves only introductions. initial-configuration.ts decides; this module does
 // the network and disk I/O.
 
+import { CodedError } from '#base/errors.ts';
+import { nodeNameFrom, storeIdFrom } from '#base/identity/names.ts';
+import type { NodeEffects } from '#base/io/effects.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
+import { ThrottledLog } from '#base/telemetry/throttled-log.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import type { NodeConfig } from '#config/config.ts';
 import {
   bootstrapFileName,
   type DirectoryIdentity,
   seedsFileName,
-} from '#data-directory/identity-file.ts';
-import { writeMemberList } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
-import type { NodeEffects } from '#io/effects.ts';
+} from '#config/data-directory/identity-file.ts';
+import { writeMemberList } from '#config/data-directory/node-files.ts';
 import type { MemberRecord } from '#protocol/member.ts';
-import type { Logger } from '#telemetry/logger.ts';
-import { ThrottledLog } from '#telemetry/throttled-log.ts';
-import type { PeerMaterial } from '#tls/tls-options.ts';
-import type { NodePort } from '#transport/node-port.ts';
-import { openPeerListener } from '#transport/peer-listener.ts';
+import type { NodePort } from '#replication/transport/node-port.ts';
+import { openPeerListener } from '#replication/transport/peer-listener.ts';
+import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import { readCommitment, removeCommitment, writeCommitment } from './commitment-file.ts';
 import {
   type Commitment,

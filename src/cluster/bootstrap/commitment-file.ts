@@ -3,11 +3,11 @@
 // docs/internals/formats/bootstrap-commitment.md.
 import { join } from 'node:path';
 import * as Type from 'typebox';
-import { readPrivateText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { type FileSystem, removeDurably } from '#io/file-system.ts';
-import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
-import { parseMessage } from '#json/schema.ts';
+import { CodedError } from '#base/errors.ts';
+import { type FileSystem, removeDurably } from '#base/io/file-system.ts';
+import { type FileEffects, writeFileAtomically } from '#base/io/write-file-atomically.ts';
+import { parseMessage } from '#base/json/schema.ts';
+import { readPrivateText } from '#config/data-directory/node-files.ts';
 import type { Commitment } from './initial-configuration.ts';
 
 const formatVersion = 1;

@@ -2,14 +2,22 @@
 // in each direction. This identifies the node at an address and does not change the membership.
 
 import type { TLSSocket } from 'node:tls';
+import { messageOf } from '#base/errors.ts';
+import type { ClusterId, NodeName } from '#base/identity/names.ts';
+import type { HostPort } from '#base/io/host-port.ts';
 import type { Discovery, Target } from '#cluster/discovery/discovery.ts';
-import { messageOf } from '#errors.ts';
-import type { ClusterId, NodeName } from '#identity/names.ts';
-import type { HostPort } from '#io/host-port.ts';
-import { type AuthenticatedNode, identifyPeer } from '#tls/peer-identity.ts';
-import { introductionAlpn, introductionDialOptions, type PeerMaterial } from '#tls/tls-options.ts';
-import { type ExchangeResult, exchangeFrames, readFrame } from '#transport/frame-exchange.ts';
-import { frameOf } from '#transport/frame-link.ts';
+import {
+  type ExchangeResult,
+  exchangeFrames,
+  readFrame,
+} from '#replication/transport/frame-exchange.ts';
+import { frameOf } from '#replication/transport/frame-link.ts';
+import { type AuthenticatedNode, identifyPeer } from '#security/tls/peer-identity.ts';
+import {
+  introductionAlpn,
+  introductionDialOptions,
+  type PeerMaterial,
+} from '#security/tls/tls-options.ts';
 import {
   decodeIntroduction,
   encodeIntroduction,

@@ -3,13 +3,13 @@
 
 import { hash, X509Certificate } from 'node:crypto';
 import * as Type from 'typebox';
+import { parseHostPort } from '#base/io/host-port.ts';
+import { matches, parseMessage } from '#base/json/schema.ts';
+import { hexDigits } from '#base/json/shapes.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
-import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
-import { parseHostPort } from '#io/host-port.ts';
-import { matches, parseMessage } from '#json/schema.ts';
-import { hexDigits } from '#json/shapes.ts';
-import { keyPinOf } from '#tls/certificate.ts';
-import type { PeerMaterial } from '#tls/tls-options.ts';
+import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
+import { keyPinOf } from '#security/tls/certificate.ts';
+import type { PeerMaterial } from '#security/tls/tls-options.ts';
 
 const formatVersion = 1;
 /** A message takes a few hundred bytes per listed node. */

@@ -3,15 +3,15 @@
 
 import { dirname, resolve } from 'node:path';
 import * as Type from 'typebox';
+import type { ConfiguredFiles } from '#base/configured-files/file-group.ts';
+import { CodedError } from '#base/errors.ts';
+import { isLoopback } from '#base/identity/loopback.ts';
+import { unreachable } from '#base/invariant.ts';
+import type { FileReader } from '#base/io/file-system.ts';
+import { parseJsonFile, parseMessage } from '#base/json/schema.ts';
+import { closedObject } from '#base/json/shapes.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
-import type { ConfiguredFiles } from '#configured-files/file-group.ts';
-import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { isLoopback } from '#identity/loopback.ts';
-import { unreachable } from '#invariant.ts';
-import type { FileReader } from '#io/file-system.ts';
-import { parseJsonFile, parseMessage } from '#json/schema.ts';
-import { closedObject } from '#json/shapes.ts';
+import { readPrivateText, readPublicText } from '#config/data-directory/node-files.ts';
 import { ConsulDiscovery } from './consul-discovery.ts';
 import { type Discovery, staticDiscovery } from './discovery.ts';
 import { dnsDiscovery, dnsSrvDiscovery } from './dns-discovery.ts';

@@ -1,8 +1,8 @@
 // The discovery interface, static discovery, and the key layout shared by Consul and etcd.
 // Discovery supplies only addresses. Identity comes from certificates, and membership from the
 // cluster record.
-import type { HostPort } from '#io/host-port.ts';
-import { resolveHostPort } from '#transport/peer-address.ts';
+import type { HostPort } from '#base/io/host-port.ts';
+import { resolveHostPort } from '#replication/transport/peer-address.ts';
 
 /** A discovered host and port, with its resolved addresses. Any of them may be used. */
 export interface Target {

@@ -1,8 +1,8 @@
 // Discovery through A, AAAA or SRV records.
-import { singleFlight } from '#io/single-flight.ts';
-import { startThread } from '#io/start-thread.ts';
-import { withTimeout } from '#io/timers.ts';
-import { ThreadClient } from '#ipc/thread.ts';
+import { singleFlight } from '#base/io/single-flight.ts';
+import { startThread } from '#base/io/start-thread.ts';
+import { withTimeout } from '#base/io/timers.ts';
+import { ThreadClient } from '#base/ipc/thread.ts';
 import type { Discovery } from './discovery.ts';
 import type { DnsService, DnsSettings } from './dns-thread.ts';
 

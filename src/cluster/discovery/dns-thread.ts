@@ -3,9 +3,9 @@
 
 import { promises as dns } from 'node:dns';
 import { isIP } from 'node:net';
-import { toCodedError } from '#errors.ts';
-import { serveThread } from '#ipc/thread.ts';
-import { resolveTimeoutMs } from '#transport/limits.ts';
+import { toCodedError } from '#base/errors.ts';
+import { serveThread } from '#base/ipc/thread.ts';
+import { resolveTimeoutMs } from '#replication/transport/limits.ts';
 import { type Target, targetsAt, targetsMax } from './discovery.ts';
 
 export interface DnsSettings {

@@ -3,11 +3,11 @@
 
 import type { IncomingMessage } from 'node:http';
 import { request as secureRequest } from 'node:https';
-import { messageOf } from '#errors.ts';
-import { readBounded } from '#io/file-streams.ts';
-import { lookUp, toLookupFunction } from '#io/name-lookup.ts';
-import { plainHttp } from '#io/plain-http.ts';
-import { withBoundedContext } from '#tls/secure-context.ts';
+import { messageOf } from '#base/errors.ts';
+import { readBounded } from '#base/io/file-streams.ts';
+import { lookUp, toLookupFunction } from '#base/io/name-lookup.ts';
+import { plainHttp } from '#base/io/plain-http.ts';
+import { withBoundedContext } from '#security/tls/secure-context.ts';
 
 export interface StoreAccess {
   /** https://host:port, or http:// on loopback. */

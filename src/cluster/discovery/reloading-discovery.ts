@@ -1,7 +1,7 @@
 // Lets discovery use a new token, password or certificate without a restart.
 
 import { isDeepStrictEqual } from 'node:util';
-import { type ConfiguredFiles, tryRefresh } from '#configured-files/file-group.ts';
+import { type ConfiguredFiles, tryRefresh } from '#base/configured-files/file-group.ts';
 import type { Discovery } from './discovery.ts';
 
 /**

@@ -3,19 +3,22 @@
 // on the admin socket: the node never sees a CA key.
 
 import { X509Certificate } from 'node:crypto';
-import { probeBytes, tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
-import type { Members } from '#cluster/membership/members.ts';
-import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
-import { areValidAddresses, withMember } from '#cluster/membership/membership-records.ts';
-import { formatAddress, type NodeConfig } from '#config/config.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import {
   type ClusterId,
   isNodeName,
   type NodeName,
   nodeNameFrom,
   storeIdFrom,
-} from '#identity/names.ts';
+} from '#base/identity/names.ts';
+import type { Channel } from '#base/ipc/channel.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
+import type { ThrottledLog } from '#base/telemetry/throttled-log.ts';
+import { probeBytes, tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
+import type { Members } from '#cluster/membership/members.ts';
+import type { MembershipChanges } from '#cluster/membership/membership-changes.ts';
+import { areValidAddresses, withMember } from '#cluster/membership/membership-records.ts';
+import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type {
   AdminGrant,
   AdminGrantResult,
@@ -23,15 +26,17 @@ import type {
   AdminOfflineJoinResult,
   SignedCertificates,
   Signer,
-} from '#ipc/admin-rpc.ts';
-import type { Channel } from '#ipc/channel.ts';
+} from '#protocol/admin-rpc.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { GrantRecord, MemberRecord } from '#protocol/member.ts';
-import type { Logger } from '#telemetry/logger.ts';
-import type { ThrottledLog } from '#telemetry/throttled-log.ts';
-import { certificateBlocksIn, certificateIdentityOf, keyPinOf, purpose } from '#tls/certificate.ts';
-import type { PeerMaterial } from '#tls/tls-options.ts';
-import type { NodePort } from '#transport/node-port.ts';
+import type { NodePort } from '#replication/transport/node-port.ts';
+import {
+  certificateBlocksIn,
+  certificateIdentityOf,
+  keyPinOf,
+  purpose,
+} from '#security/tls/certificate.ts';
+import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import { verifyGrantSignature } from './grant-key.ts';
 import { type JoinAttempt, openJoinListener } from './join-listener.ts';
 import { type JoinResponse, joinProofDigest } from './join-messages.ts';

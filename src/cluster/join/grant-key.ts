@@ -1,7 +1,7 @@
 // The Ed25519 key of a grant. The private key is derived from the seed in the join token and is
 // never sent. The cluster stores only the public key.
 import { createPrivateKey, createPublicKey, type KeyObject, sign, verify } from 'node:crypto';
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 
 /** The PKCS#8 and SPKI bytes that precede a raw Ed25519 key (RFC 8410). */
 const privatePrefix = Buffer.from('302e020100300506032b657004220420', 'hex');

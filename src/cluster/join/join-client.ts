@@ -2,17 +2,17 @@
 // the token's pin. The second authenticates the server with that CA, and only then sends the
 // request.
 import { X509Certificate } from 'node:crypto';
+import { CodedError, isErrorCode } from '#base/errors.ts';
+import type { HostPort } from '#base/io/host-port.ts';
 import { joinOfferTimeoutMs, joinResponseBytesMax, joinTimeoutMs } from '#cluster/limits.ts';
-import { CodedError, isErrorCode } from '#errors.ts';
-import type { HostPort } from '#io/host-port.ts';
-import { certificateBlocksIn, decodePem, encodePem, keyPinOf } from '#tls/certificate.ts';
-import { priorityName } from '#tls/handshake-queue.ts';
-import { identifyJoinServer } from '#tls/peer-identity.ts';
-import { joinDialOptions, joinFetchOptions } from '#tls/tls-options.ts';
-import { isPinnedAuthority } from '#tls/unverified-certificate.ts';
-import { exchangeFrames } from '#transport/frame-exchange.ts';
-import { frameOf } from '#transport/frame-link.ts';
-import { resolveEachFamily } from '#transport/peer-address.ts';
+import { exchangeFrames } from '#replication/transport/frame-exchange.ts';
+import { frameOf } from '#replication/transport/frame-link.ts';
+import { resolveEachFamily } from '#replication/transport/peer-address.ts';
+import { certificateBlocksIn, decodePem, encodePem, keyPinOf } from '#security/tls/certificate.ts';
+import { priorityName } from '#security/tls/handshake-queue.ts';
+import { identifyJoinServer } from '#security/tls/peer-identity.ts';
+import { joinDialOptions, joinFetchOptions } from '#security/tls/tls-options.ts';
+import { isPinnedAuthority } from '#security/tls/unverified-certificate.ts';
 import { deriveGrantKey } from './grant-key.ts';
 import {
   bindingBytes,

@@ -2,14 +2,14 @@
 // the peer port never accepts self-signed certificates. admission.ts decides who may join.
 
 import type { TLSSocket } from 'node:tls';
+import { CodedError } from '#base/errors.ts';
+import { pauseTolerantTimeout } from '#base/io/timers.ts';
 import { joinRequestBytesMax, joinRequestTimeoutMs, joinTimeoutMs } from '#cluster/limits.ts';
-import { CodedError } from '#errors.ts';
-import { pauseTolerantTimeout } from '#io/timers.ts';
-import { priorityName } from '#tls/handshake-queue.ts';
-import { identifyJoiningPeer } from '#tls/peer-identity.ts';
-import { joinServerOptions, type PeerMaterial } from '#tls/tls-options.ts';
-import { FrameLink, frameOf } from '#transport/frame-link.ts';
-import { type NodePort, openNodePort } from '#transport/node-port.ts';
+import { FrameLink, frameOf } from '#replication/transport/frame-link.ts';
+import { type NodePort, openNodePort } from '#replication/transport/node-port.ts';
+import { priorityName } from '#security/tls/handshake-queue.ts';
+import { identifyJoiningPeer } from '#security/tls/peer-identity.ts';
+import { joinServerOptions, type PeerMaterial } from '#security/tls/tls-options.ts';
 import {
   bindingBytes,
   bindingLabel,

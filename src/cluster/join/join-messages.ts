@@ -9,7 +9,11 @@ import {
   JoinResponseSchema,
 } from '#protocol/generated/join_pb.js';
 import { checkFormat, decodeProto, encodeProto, formatVersion } from '#protocol/protobuf.ts';
-import { type Decoded, requirePrintableText, tryDecode } from '#transport/wire-fields.ts';
+import {
+  type Decoded,
+  requirePrintableText,
+  tryDecode,
+} from '#replication/transport/wire-fields.ts';
 
 /** Frame kinds, in protocol order. */
 export const joinFrame = { offer: 1, request: 2, response: 3, refusal: 4 } as const;

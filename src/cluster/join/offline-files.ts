@@ -2,9 +2,9 @@
 // may have been modified in transit. This module checks only their structure; callers verify the
 // content.
 import * as Type from 'typebox';
-import { CodedError } from '#errors.ts';
-import { parseJsonFile } from '#json/schema.ts';
-import { closedObject } from '#json/shapes.ts';
+import { CodedError } from '#base/errors.ts';
+import { parseJsonFile } from '#base/json/schema.ts';
+import { closedObject } from '#base/json/shapes.ts';
 
 const formatVersion = 1;
 

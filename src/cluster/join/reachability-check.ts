@@ -4,12 +4,12 @@
 
 import { hash } from 'node:crypto';
 import { createServer, connect as dial, type Socket } from 'node:net';
+import { CodedError } from '#base/errors.ts';
+import { bindHostOf } from '#base/io/addresses.ts';
+import type { HostPort } from '#base/io/host-port.ts';
+import { pauseTolerantTimeout } from '#base/io/timers.ts';
 import { probeBytes, reachabilityTimeoutMs } from '#cluster/limits.ts';
-import { CodedError } from '#errors.ts';
-import { bindHostOf } from '#io/addresses.ts';
-import type { HostPort } from '#io/host-port.ts';
-import { pauseTolerantTimeout } from '#io/timers.ts';
-import { resolveEachFamily } from '#transport/peer-address.ts';
+import { resolveEachFamily } from '#replication/transport/peer-address.ts';
 
 /** When a join is repeated, every member may already be dialing with two connections. */
 const connectionsMax = 128;

@@ -2,12 +2,17 @@
 // other. The fixed prefix helps secret scanners. Format: docs/internals/formats/join-token.md.
 
 import { hash } from 'node:crypto';
+import { CodedError } from '#base/errors.ts';
+import {
+  type ClusterId,
+  clusterIdFromBytes,
+  isNodeName,
+  type NodeName,
+} from '#base/identity/names.ts';
+import { invariant } from '#base/invariant.ts';
+import { clockSkewMsMax } from '#base/io/clock.ts';
+import { parseHostPort } from '#base/io/host-port.ts';
 import { tokenAddressesMax, tokenTextBytesMax, tokenTtlMsMax } from '#cluster/limits.ts';
-import { CodedError } from '#errors.ts';
-import { type ClusterId, clusterIdFromBytes, isNodeName, type NodeName } from '#identity/names.ts';
-import { invariant } from '#invariant.ts';
-import { clockSkewMsMax } from '#io/clock.ts';
-import { parseHostPort } from '#io/host-port.ts';
 
 export interface JoinToken {
   /** The only node name for which the token is valid. */

@@ -4,11 +4,11 @@
 // with the wrong clock, whichever node leads.
 //
 // This module has no I/O and no clock of its own, so the simulator runs it.
-import { StallCounter } from '#io/stall-counter.ts';
+import { StallCounter } from '#base/io/stall-counter.ts';
+import type { Alarms } from '#base/telemetry/alarms.ts';
 import type { Heartbeat } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { NodeId } from '#raft/types.ts';
-import type { Alarms } from '#telemetry/alarms.ts';
 import type { Followers } from './followers.ts';
 import { confirmTicks, stallTicks } from './limits.ts';
 

@@ -2,7 +2,7 @@
 // syncs are normal, so the time in slow syncs is added up, and fast ones take from that sum.
 //
 // This module has no I/O and no clock of its own, so the simulator runs it.
-import type { Alarms } from '#telemetry/alarms.ts';
+import type { Alarms } from '#base/telemetry/alarms.ts';
 import { rankingTickMs } from './limits.ts';
 
 /** A hard disk syncs in about 20 ms, and a network volume in less. */

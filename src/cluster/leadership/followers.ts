@@ -13,7 +13,7 @@ import { quorumVote } from '#raft/quorum.ts';
 import type { Follower, Raft } from '#raft/raft.ts';
 import type { SoftState } from '#raft/ready.ts';
 import type { NodeId } from '#raft/types.ts';
-import type { Transport } from '#transport/transport.ts';
+import type { Transport } from '#replication/transport/transport.ts';
 import { rankingTickMs, stallTicks } from './limits.ts';
 import { type Rank, rankFrom, ranks, worstOf } from './ranks.ts';
 

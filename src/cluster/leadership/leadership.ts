@@ -6,18 +6,18 @@
 // the open transaction finish. Followers begin a statement only when the leader has finished it, so
 // just after a migration a new leader could serve nothing for as long again.
 
+import { CodedError, messageOf } from '#base/errors.ts';
+import type { NodeName } from '#base/identity/names.ts';
+import type { Clock } from '#base/io/clock.ts';
+import { pollUntil, withTimeout } from '#base/io/timers.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
-import { CodedError, messageOf } from '#errors.ts';
-import type { NodeName } from '#identity/names.ts';
-import type { Clock } from '#io/clock.ts';
-import { pollUntil, withTimeout } from '#io/timers.ts';
 import { backendRefusalOf } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type NodeId, nodeId } from '#raft/types.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
 import type { Sequencer } from '#replication/sequencer.ts';
-import type { Logger } from '#telemetry/logger.ts';
-import type { Transport } from '#transport/transport.ts';
+import type { Transport } from '#replication/transport/transport.ts';
 import { behindMs } from './limits.ts';
 import type { Ranking } from './ranking.ts';
 

@@ -1,12 +1,13 @@
 // Builds the ranking of one node from its parts, and connects them to the heartbeats.
 //
 // This module has no I/O and no clock of its own, so the simulator runs it.
+
+import type { Alarms } from '#base/telemetry/alarms.ts';
 import type { Message, NodeReport } from '#raft/message.ts';
 import { quorumVote } from '#raft/quorum.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { NodeId } from '#raft/types.ts';
-import type { Alarms } from '#telemetry/alarms.ts';
-import type { Transport } from '#transport/transport.ts';
+import type { Transport } from '#replication/transport/transport.ts';
 import { Clocks } from './clocks.ts';
 import { DiskLatency } from './disk-latency.ts';
 import { Followers } from './followers.ts';

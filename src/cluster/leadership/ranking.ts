@@ -28,8 +28,8 @@
 // wrong stops serving even if no voter is better.
 //
 // This module has no I/O and no clock of its own, so the simulator runs it.
-import { StallCounter } from '#io/stall-counter.ts';
-import { type Backoff, backoffMs } from '#io/timers.ts';
+import { StallCounter } from '#base/io/stall-counter.ts';
+import { type Backoff, backoffMs } from '#base/io/timers.ts';
 import { quorumVote } from '#raft/quorum.ts';
 import type { Follower, Raft } from '#raft/raft.ts';
 import type { Entry, NodeId } from '#raft/types.ts';

@@ -3,11 +3,11 @@
 //
 // Both alarms page. So one member that is down raises nothing, as every restart would do so. Nor
 // does the link of a read replica, on which no write depends: that node reports "not ready".
-import { StallCounter } from '#io/stall-counter.ts';
+import { StallCounter } from '#base/io/stall-counter.ts';
+import type { Alarms } from '#base/telemetry/alarms.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { NodeId } from '#raft/types.ts';
-import type { Alarms } from '#telemetry/alarms.ts';
-import type { Transport } from '#transport/transport.ts';
+import type { Transport } from '#replication/transport/transport.ts';
 import type { Followers } from './followers.ts';
 import { confirmTicks, stallTicks } from './limits.ts';
 import type { Ranking } from './ranking.ts';

@@ -2,15 +2,15 @@
 // each node then has its writer erase the database's copy of the members and users.
 // replication/configuration-store.ts makes the switch itself.
 
+import type { Logger } from '#base/telemetry/logger.ts';
+import { dataFormat, oldestDataFormat } from '#base/version.ts';
+import type { WriterProcess } from '#db/workers/writer/writer-process.ts';
+import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
 import type { ConfigurationStore } from '#replication/configuration-store.ts';
 import type { LeaderTasks } from '#replication/leader-tasks.ts';
-import type { Logger } from '#telemetry/logger.ts';
-import type { Transport } from '#transport/transport.ts';
-import { dataFormat, oldestDataFormat } from '#version.ts';
-import type { WriterProcess } from '#workers/writer/writer-process.ts';
-import type { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
+import type { Transport } from '#replication/transport/transport.ts';
 import type { Members } from './members.ts';
 import type { RecordChanges } from './record-changes.ts';
 

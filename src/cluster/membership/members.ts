@@ -1,18 +1,18 @@
 // This node's view of the members: the replicated records and the addresses that peers advertise.
 // Decides whether a peer with a valid certificate may connect.
 import { EventEmitter } from 'node:events';
-import { authFileSchema } from '#auth/auth-file-schema.ts';
-import { type NewerRule, newerRulesIn } from '#auth/rule-abilities.ts';
-import { epochOf, isRecoveryTerm } from '#data-directory/epoch.ts';
-import { type NodeName, nodeNameFrom } from '#identity/names.ts';
-import { parseMessage } from '#json/schema.ts';
+import { type NodeName, nodeNameFrom } from '#base/identity/names.ts';
+import { parseMessage } from '#base/json/schema.ts';
+import { epochOf, isRecoveryTerm } from '#config/data-directory/epoch.ts';
 import { type Ability, abilities } from '#protocol/abilities.ts';
 import type { ClusterRecord, MemberRecord, TombstoneRecord } from '#protocol/member.ts';
 import type { Membership } from '#raft/membership.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import { ClusterRecords, type LoggedRecord } from '#replication/cluster-records.ts';
-import { type CertificateId, findDenial } from '#tls/deny-list.ts';
-import type { Admission, PeerIdentity, PeerKey } from '#transport/transport.ts';
+import type { Admission, PeerIdentity, PeerKey } from '#replication/transport/transport.ts';
+import { authFileSchema } from '#security/auth/auth-file-schema.ts';
+import { type NewerRule, newerRulesIn } from '#security/auth/rule-abilities.ts';
+import { type CertificateId, findDenial } from '#security/tls/deny-list.ts';
 
 /**
  * The role of a peer that has a valid certificate, from the cluster record and the peer's key.

@@ -3,21 +3,21 @@
 // or register its own new key.
 
 import { X509Certificate } from 'node:crypto';
+import { CodedError } from '#base/errors.ts';
+import { type NodeName, nodeNameFrom } from '#base/identity/names.ts';
+import { unreachable } from '#base/invariant.ts';
+import type { Clock } from '#base/io/clock.ts';
+import { pollUntil } from '#base/io/timers.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
 import type { Leadership } from '#cluster/leadership/leadership.ts';
 import type { ChangeOf, ClusterChange } from '#cluster/peers/cluster-change.ts';
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
-import { CodedError } from '#errors.ts';
-import { type NodeName, nodeNameFrom } from '#identity/names.ts';
-import { unreachable } from '#invariant.ts';
-import type { Clock } from '#io/clock.ts';
-import { pollUntil } from '#io/timers.ts';
 import type { Raft } from '#raft/raft.ts';
 import { nodeId } from '#raft/types.ts';
-import type { Logger } from '#telemetry/logger.ts';
-import { certificateIdOf } from '#tls/deny-list.ts';
-import { formerKeyPins } from '#tls/key-history.ts';
-import type { PeerMaterial } from '#tls/tls-options.ts';
-import type { Transport } from '#transport/transport.ts';
+import type { Transport } from '#replication/transport/transport.ts';
+import { certificateIdOf } from '#security/tls/deny-list.ts';
+import { formerKeyPins } from '#security/tls/key-history.ts';
+import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import { type Members, votingNames } from './members.ts';
 import {
   asVoter,

@@ -2,12 +2,12 @@
 // addresses and, if configured, removing unreachable members. It makes one change at a time and
 // yields to other changes.
 
+import type { Clock } from '#base/io/clock.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
 import type { Peers } from '#cluster/peers/peers.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
-import type { Clock } from '#io/clock.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { LeaderTasks } from '#replication/leader-tasks.ts';
-import type { Logger } from '#telemetry/logger.ts';
 import type { Members } from './members.ts';
 import type { MembershipChanges } from './membership-changes.ts';
 import { areValidAddresses, asVoter, withAddresses } from './membership-records.ts';

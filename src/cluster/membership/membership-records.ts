@@ -1,12 +1,11 @@
 // Pure transformations of the cluster record, including the rules for who may become a member.
 // Error messages are shown to the operator.
 
-import { usersDigest } from '#auth/auth-file.ts';
+import { CodedError } from '#base/errors.ts';
+import { clockSkewMsMax } from '#base/io/clock.ts';
+import { parseHostPort } from '#base/io/host-port.ts';
 import { tokenTtlMsMax } from '#cluster/limits.ts';
 import type { ChangeOf } from '#cluster/peers/cluster-change.ts';
-import { CodedError } from '#errors.ts';
-import { clockSkewMsMax } from '#io/clock.ts';
-import { parseHostPort } from '#io/host-port.ts';
 import { deniedMax, grantsMax, tombstonesMax } from '#protocol/cluster-record-codec.ts';
 import {
   type ClusterRecord,
@@ -15,6 +14,7 @@ import {
   type GrantRecord,
   type MemberRecord,
 } from '#protocol/member.ts';
+import { usersDigest } from '#security/auth/auth-file.ts';
 
 /**
  * Grants are kept this long after expiry, so that errors can distinguish them from unknown ones.

@@ -1,9 +1,9 @@
 // Keeps `Members` in step with the log, and serializes changes to the cluster record. The leader
 // proposes each as one configuration entry and waits for its commit before starting the next.
 
-import { CodedError } from '#errors.ts';
-import type { Clock } from '#io/clock.ts';
-import { pollUntil, withTimeout } from '#io/timers.ts';
+import { CodedError } from '#base/errors.ts';
+import type { Clock } from '#base/io/clock.ts';
+import { pollUntil, withTimeout } from '#base/io/timers.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { ClusterRecord } from '#protocol/member.ts';
 import type { MembershipChange } from '#raft/membership.ts';

@@ -1,9 +1,9 @@
 // Checks that a removal, promotion or denial leaves the cluster with a quorum. The leader runs
 // these pure functions on its current view before proposing a change.
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import type { ClusterRecord, MemberRecord } from '#protocol/member.ts';
 import { majorityOf } from '#raft/quorum.ts';
-import { type CertificateId, isDeniedBy } from '#tls/deny-list.ts';
+import { type CertificateId, isDeniedBy } from '#security/tls/deny-list.ts';
 import type { DenyTarget } from './membership-records.ts';
 
 /** The voters, and those that are reachable, including the leader. */

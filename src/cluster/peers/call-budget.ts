@@ -1,7 +1,7 @@
 // Bounds the memory of the calls that each peer has in progress at this node. The transport limits
 // only their number, for each connection, and one call can have 16 MiB.
-import type { NodeName } from '#identity/names.ts';
-import { frameBytesMax } from '#limits.ts';
+import type { NodeName } from '#base/identity/names.ts';
+import { frameBytesMax } from '#base/limits.ts';
 
 /** What a call takes besides its messages. */
 const callOverheadBytes = 1024;

@@ -1,6 +1,6 @@
 // The changes of the cluster record that a voter may request from the leader.
 import * as Type from 'typebox';
-import { count, taggedUnion } from '#json/shapes.ts';
+import { count, taggedUnion } from '#base/json/shapes.ts';
 
 /** Far longer than any name, address, key or reason. */
 const text = Type.String({ maxLength: 4096 });

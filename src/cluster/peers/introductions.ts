@@ -1,11 +1,11 @@
 // A node that was down asks the voters it knows which nodes have joined, been promoted or moved in
 // the meantime. A certificate alone does not prove that a peer is a voter.
 
+import { isNodeName, type NodeName } from '#base/identity/names.ts';
+import type { Clock } from '#base/io/clock.ts';
 import type { Members } from '#cluster/membership/members.ts';
-import { isNodeName, type NodeName } from '#identity/names.ts';
-import type { Clock } from '#io/clock.ts';
 import type { MemberRecord } from '#protocol/member.ts';
-import type { Transport } from '#transport/transport.ts';
+import type { Transport } from '#replication/transport/transport.ts';
 import { type PeerCalls, peerCalls } from './peer-calls.ts';
 import { peerPermissions } from './peer-permissions.ts';
 

@@ -1,8 +1,8 @@
 // What a member reports about itself for the view of the whole cluster. All of it is bounded, and
 // the sender truncates to these bounds.
 import * as Type from 'typebox';
-import { requestStates, transactionStates } from '#json/cluster-overview.ts';
-import { count } from '#json/shapes.ts';
+import { requestStates, transactionStates } from '#base/json/cluster-overview.ts';
+import { count } from '#base/json/shapes.ts';
 import { forwardKinds } from '#protocol/forward.ts';
 
 export const reportedQueriesMax = 500;

@@ -7,14 +7,14 @@
 
 import { generateKeyPairSync, hash, X509Certificate } from 'node:crypto';
 import { join } from 'node:path';
+import { CodedError } from '#base/errors.ts';
+import type { NodeEffects } from '#base/io/effects.ts';
+import { writeFileAtomically } from '#base/io/write-file-atomically.ts';
 import type { KeyRegistration } from '#cluster/membership/membership-changes.ts';
-import { readPrivateText } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import type { NodeEffects } from '#io/effects.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
-import { keyPinOf } from '#tls/certificate.ts';
-import { withKeyChange } from '#tls/key-history.ts';
-import type { PeerMaterial } from '#tls/tls-options.ts';
+import { readPrivateText } from '#config/data-directory/node-files.ts';
+import { keyPinOf } from '#security/tls/certificate.ts';
+import { withKeyChange } from '#security/tls/key-history.ts';
+import type { PeerMaterial } from '#security/tls/tls-options.ts';
 
 const formatVersion = 1;
 

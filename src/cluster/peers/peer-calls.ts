@@ -3,14 +3,14 @@
 // against their schemas on arrival. peer-permissions.ts says who may make each call.
 
 import * as Type from 'typebox';
+import { CodedError, isErrorCode, toCodedError } from '#base/errors.ts';
+import { isNodeName, type NodeName } from '#base/identity/names.ts';
+import { countValues } from '#base/json/count-values.ts';
+import { parseMessage } from '#base/json/schema.ts';
+import { count } from '#base/json/shapes.ts';
+import { peerStatisticsSchema } from '#base/telemetry/statement-schemas.ts';
 import { orderSchema, reportSchema } from '#cluster/renewal/renewal-messages.ts';
-import { CodedError, isErrorCode, toCodedError } from '#errors.ts';
-import { isNodeName, type NodeName } from '#identity/names.ts';
-import { countValues } from '#json/count-values.ts';
-import { parseMessage } from '#json/schema.ts';
-import { count } from '#json/shapes.ts';
-import { peerStatisticsSchema } from '#telemetry/statement-schemas.ts';
-import type { CallReply, CallResponse, Transport } from '#transport/transport.ts';
+import type { CallReply, CallResponse, Transport } from '#replication/transport/transport.ts';
 import { CallBudget } from './call-budget.ts';
 import { clusterChangeSchema, memberSchema } from './cluster-change.ts';
 import { overviewSchema } from './overview-message.ts';

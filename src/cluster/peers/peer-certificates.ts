@@ -1,14 +1,14 @@
 // Reloads the peer port's certificates and registers a new key.
 
+import type { Logger } from '#base/telemetry/logger.ts';
 import type { KeyRegistration } from '#cluster/membership/membership-changes.ts';
-import type { Logger } from '#telemetry/logger.ts';
-import { type CertificateExpiry, peerExpiries } from '#tls/certificate-expiry.ts';
+import { type CertificateExpiry, peerExpiries } from '#security/tls/certificate-expiry.ts';
 import {
   MaterialWatch,
   type ReloadableMaterial,
   type ReloadResult,
-} from '#tls/reloadable-material.ts';
-import type { PeerMaterial } from '#tls/tls-options.ts';
+} from '#security/tls/reloadable-material.ts';
+import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import type { OwnKey } from './own-key.ts';
 
 export interface PeerCertificatesOptions {

@@ -1,22 +1,22 @@
 // Enforces peer-permissions.ts. The transport asks this gate about everything that a peer sends,
 // before any other part of the node sees it.
 
+import type { NodeName } from '#base/identity/names.ts';
+import type { Clock } from '#base/io/clock.ts';
+import type { Alarms } from '#base/telemetry/alarms.ts';
+import type { ThrottledLog } from '#base/telemetry/throttled-log.ts';
 import type { Members, PeerRole } from '#cluster/membership/members.ts';
-import { isReachableTerm } from '#data-directory/epoch.ts';
-import type { NodeName } from '#identity/names.ts';
-import type { Clock } from '#io/clock.ts';
+import { isReachableTerm } from '#config/data-directory/epoch.ts';
 import type { Raft } from '#raft/raft.ts';
 import { nodeId } from '#raft/types.ts';
-import type { Alarms } from '#telemetry/alarms.ts';
-import type { ThrottledLog } from '#telemetry/throttled-log.ts';
-import type { FrameName, PeerMessage } from '#transport/frame-kind.ts';
+import type { FrameName, PeerMessage } from '#replication/transport/frame-kind.ts';
 import type {
   Admission,
   PeerIdentity,
   PeerKey,
   PeerPolicy,
   Transport,
-} from '#transport/transport.ts';
+} from '#replication/transport/transport.ts';
 import { peerCalls } from './peer-calls.ts';
 import { framesWhileIsolated, peerPermissions } from './peer-permissions.ts';
 import { RemovalNotices } from './removal-notice.ts';

@@ -1,8 +1,8 @@
 // What a peer may send, by its role. PeerGate enforces this table, and anything that is not listed
 // is dropped. The types require a row for every frame, call and handshake field.
 import type { PeerRole } from '#cluster/membership/members.ts';
-import type { FrameName } from '#transport/frame-kind.ts';
-import type { Hello } from '#transport/hello.ts';
+import type { FrameName } from '#replication/transport/frame-kind.ts';
+import type { Hello } from '#replication/transport/hello.ts';
 import type { peerCalls } from './peer-calls.ts';
 
 type Rows<Name extends string> = Readonly<Record<Name, readonly PeerRole[]>>;

@@ -1,6 +1,6 @@
 // What a voter tells the other voters about its configuration. It holds no secret and no path.
 import * as Type from 'typebox';
-import { count } from '#json/shapes.ts';
+import { count } from '#base/json/shapes.ts';
 
 export const profileTextLengthMax = 100;
 

@@ -1,6 +1,6 @@
 // The steps of `stockade purge`, which a voter passes on to the members. See server/purge/purge.ts.
 import * as Type from 'typebox';
-import { count } from '#json/shapes.ts';
+import { count } from '#base/json/shapes.ts';
 
 const waitMsMax = 3_600_000;
 

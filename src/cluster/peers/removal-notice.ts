@@ -2,8 +2,8 @@
 // majority of the other voters. One voter is enough to report a recovery that excluded this node,
 // because it may be the only survivor, and the excluded nodes must not form a second cluster.
 
+import type { NodeName } from '#base/identity/names.ts';
 import { recoveredMessage, removedMessage } from '#cluster/membership/members.ts';
-import type { NodeName } from '#identity/names.ts';
 
 export class RemovalNotices {
   readonly #self: NodeName;

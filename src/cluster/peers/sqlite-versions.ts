@@ -1,7 +1,7 @@
 // Compares the SQLite engine fingerprints of peers (src/db/determinism/engine-fingerprint.ts). A
 // peer with a different architecture or floating-point results would diverge, so it is refused. A
 // different SQLite version is only reported, because rolling upgrades need it.
-import type { Admission, PeerIdentity } from '#transport/transport.ts';
+import type { Admission, PeerIdentity } from '#replication/transport/transport.ts';
 
 const requiredEqual = ['arch', 'floats'] as const;
 

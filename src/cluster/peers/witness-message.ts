@@ -1,7 +1,8 @@
-// What nodes store and tell each other about their data's origin; see consistency/witnesses.ts.
+// What nodes store and tell each other about their data's origin; see
+// cluster/consistency/witnesses.ts.
 
 import * as Type from 'typebox';
-import { count } from '#json/shapes.ts';
+import { count } from '#base/json/shapes.ts';
 
 /** Of each kind. Only the newest are kept. */
 export const recordsMax = 1024;

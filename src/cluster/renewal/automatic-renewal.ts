@@ -1,12 +1,13 @@
 // On the node that has the CA keys: watches the certificates of all members, and starts a job when
 // one is due. Only the job reads the keys, and it exits when it is done.
+
+import type { ConfiguredFiles } from '#base/configured-files/file-group.ts';
+import { tryRefresh } from '#base/configured-files/file-group.ts';
+import { toCodedError } from '#base/errors.ts';
+import { type Job, startJob } from '#base/ipc/job.ts';
+import type { Alarms } from '#base/telemetry/alarms.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
 import type { NodeConfig } from '#config/config.ts';
-import type { ConfiguredFiles } from '#configured-files/file-group.ts';
-import { tryRefresh } from '#configured-files/file-group.ts';
-import { toCodedError } from '#errors.ts';
-import { type Job, startJob } from '#ipc/job.ts';
-import type { Alarms } from '#telemetry/alarms.ts';
-import type { Logger } from '#telemetry/logger.ts';
 import { describeReadOnly } from './own-certificates.ts';
 import { dueCertificates, type RenewalJob, type RenewalService } from './renewal-messages.ts';
 

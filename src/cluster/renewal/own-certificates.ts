@@ -3,18 +3,22 @@
 
 import { createPublicKey, verify, X509Certificate } from 'node:crypto';
 import { dirname } from 'node:path';
+import type { ConfiguredFiles } from '#base/configured-files/file-group.ts';
+import { CodedError, toCodedError } from '#base/errors.ts';
+import type { Clock } from '#base/io/clock.ts';
+import { type FileSystem, publicFileMode } from '#base/io/file-system.ts';
+import { writeAccessHint } from '#base/io/write-access.ts';
+import { type AtomicWrite, pendingPathOf } from '#base/io/write-file-atomically.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
 import type { NodeConfig } from '#config/config.ts';
-import type { ConfiguredFiles } from '#configured-files/file-group.ts';
-import { readPublicText } from '#data-directory/node-files.ts';
-import { CodedError, toCodedError } from '#errors.ts';
-import type { Clock } from '#io/clock.ts';
-import { type FileSystem, publicFileMode } from '#io/file-system.ts';
-import { writeAccessHint } from '#io/write-access.ts';
-import { type AtomicWrite, pendingPathOf } from '#io/write-file-atomically.ts';
-import type { Logger } from '#telemetry/logger.ts';
-import { newPrivateKey } from '#tls/build-certificate.ts';
-import { type AuthorityKind, parseCertificateBlocks } from '#tls/certificate.ts';
-import { checkHttpsMaterial, checkPeerMaterial, type ExpectedNode } from '#tls/material.ts';
+import { readPublicText } from '#config/data-directory/node-files.ts';
+import { newPrivateKey } from '#security/tls/build-certificate.ts';
+import { type AuthorityKind, parseCertificateBlocks } from '#security/tls/certificate.ts';
+import {
+  checkHttpsMaterial,
+  checkPeerMaterial,
+  type ExpectedNode,
+} from '#security/tls/material.ts';
 import {
   type Change,
   isBuiltIn,

@@ -2,8 +2,12 @@
 // certificate: the holder of the CA keys asks each member for a report, and sends it signed orders.
 import { X509Certificate } from 'node:crypto';
 import * as Type from 'typebox';
-import { count } from '#json/shapes.ts';
-import { backdateMs, builtInAuthorityOf, parseCertificateBlocks } from '#tls/certificate.ts';
+import { count } from '#base/json/shapes.ts';
+import {
+  backdateMs,
+  builtInAuthorityOf,
+  parseCertificateBlocks,
+} from '#security/tls/certificate.ts';
 
 const pem = Type.String({ maxLength: 16_384 });
 const pair = Type.Object({ peer: pem, https: pem });

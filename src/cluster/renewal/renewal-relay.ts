@@ -1,13 +1,13 @@
 // Connects the process that holds the CA keys to the members. Only a voter relays, and only to
 // members that are not denied, so denied and removed nodes are never offered a certificate.
 
+import type { ConfiguredFiles } from '#base/configured-files/file-group.ts';
+import { CodedError, messageOf } from '#base/errors.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { Peers } from '#cluster/peers/peers.ts';
-import type { ConfiguredFiles } from '#configured-files/file-group.ts';
-import { CodedError, messageOf } from '#errors.ts';
-import type { ExpectedNode } from '#tls/material.ts';
-import type { PeerMaterial } from '#tls/tls-options.ts';
+import type { ExpectedNode } from '#security/tls/material.ts';
+import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import { callsToExpired } from './expired-node.ts';
 import type { OwnCertificates } from './own-certificates.ts';
 import {

@@ -1,6 +1,7 @@
 // Downloading and restoring a backup, each for a user with its permission.
 import { effect, signal } from '@preact/signals';
 import { useRef, useState } from 'preact/hooks';
+import { formatBytes } from '#base/text/size.ts';
 import {
   backupBytesMax,
   fetchBackup,
@@ -13,7 +14,6 @@ import { Button, Card, Notice, Page, Question, Spinner } from '#console/widgets/
 import { Command } from '#console/widgets/command.tsx';
 import { messageOf, useLoad } from '#console/widgets/load.ts';
 import { saveFile } from '#console/widgets/save-file.ts';
-import { formatBytes } from '#text/size.ts';
 
 type Transfer =
   | { readonly kind: 'idle' }

@@ -1,4 +1,6 @@
 // The backups page: the schedule, the lag, the last drill, and the times that can be restored.
+
+import type { ClusterOverview } from '#base/json/cluster-overview.ts';
 import { getJson } from '#console/api/session.ts';
 import type { Status } from '#console/api/status.ts';
 import {
@@ -14,7 +16,6 @@ import {
 import { formatCount, formatDuration, formatTime } from '#console/widgets/format.ts';
 import { useLoad } from '#console/widgets/load.ts';
 import { Unanswered } from '#console/widgets/unanswered.tsx';
-import type { ClusterOverview } from '#json/cluster-overview.ts';
 import { BackupTransfer } from './backup-transfer.tsx';
 
 const pauseMs = 5000;

@@ -1,5 +1,7 @@
 // The cluster page: health, members, alarms, charts and running requests of all members.
 import { useRef, useState } from 'preact/hooks';
+import type { ClusterOverview } from '#base/json/cluster-overview.ts';
+import { formatBytes } from '#base/text/size.ts';
 import {
   type Histogram,
   histogramFrom,
@@ -26,8 +28,6 @@ import { Chart } from '#console/widgets/chart.tsx';
 import { formatCount, formatDuration, plural } from '#console/widgets/format.ts';
 import { messageOf, useLoad } from '#console/widgets/load.ts';
 import { Unanswered } from '#console/widgets/unanswered.tsx';
-import type { ClusterOverview } from '#json/cluster-overview.ts';
-import { formatBytes } from '#text/size.ts';
 
 interface Member {
   readonly id: string;

@@ -11,7 +11,7 @@ import { formatDuration, plural } from '#console/widgets/format.ts';
 import { ExportButtons, Grid } from '#console/widgets/grid.tsx';
 import { messageOf, useLoad } from '#console/widgets/load.ts';
 import { PlanSteps } from '#console/widgets/plan.tsx';
-import { splitScript } from '#sql/split-sql.ts';
+import { splitScript } from '#db/sql/split-sql.ts';
 
 interface Result {
   readonly sql: string;

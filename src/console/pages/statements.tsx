@@ -1,5 +1,6 @@
 // The statements page: which statements cost the cluster the most, and their plans.
 import { useState } from 'preact/hooks';
+import type { ListedStatement, StatementList } from '#base/json/statement-statistics.ts';
 import { runOwnQuery, runSql } from '#console/api/hrana.ts';
 import { getJson, may, request } from '#console/api/session.ts';
 import { isOwnQuery } from '#console/sql/own-queries.ts';
@@ -19,7 +20,6 @@ import {
 import { formatCount } from '#console/widgets/format.ts';
 import { messageOf, useLoad } from '#console/widgets/load.ts';
 import { PlanSteps } from '#console/widgets/plan.tsx';
-import type { ListedStatement, StatementList } from '#json/statement-statistics.ts';
 
 const pauseMs = 5000;
 const shownMax = 100;

@@ -1,5 +1,5 @@
 // The foreign keys between tables, and the rows that they connect.
-import { foldCase } from '#sql/names.ts';
+import { foldCase } from '#db/sql/names.ts';
 import type { Query } from './table.ts';
 import { literalOf, quoteName } from './values.ts';
 

@@ -1,6 +1,6 @@
 // Query plans of recorded statements, and the tables that they scan.
-import { splitScript } from '#sql/split-sql.ts';
-import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
+import { splitScript } from '#db/sql/split-sql.ts';
+import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 
 const plannedVerbs = new Set(['SELECT', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
 

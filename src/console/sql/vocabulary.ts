@@ -1,6 +1,6 @@
 // The words that the editor completes. CodeMirror's list for SQLite also has those of standard SQL
 // and the commands of the sqlite3 program.
-import { functionRules, otherVectorTypes } from '#sql/functions.ts';
+import { functionRules, otherVectorTypes } from '#db/sql/functions.ts';
 
 /** https://sqlite.org/lang_keywords.html, without those for attaching, which Stockade refuses. */
 export const keywords = `

@@ -1,5 +1,5 @@
 // Names the members that a view of the whole cluster leaves out.
-import type { ClusterOverview } from '#json/cluster-overview.ts';
+import type { ClusterOverview } from '#base/json/cluster-overview.ts';
 import { Notice } from './basics.tsx';
 
 export const Unanswered = ({ unanswered, read_replica: isReplica }: ClusterOverview) =>

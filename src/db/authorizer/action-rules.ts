@@ -1,11 +1,11 @@
 // Decides on each call of SQLite's authorizer for one statement, and records the tables that
 // the statement accesses. An action that is not listed here is refused.
 import { constants as sqlite } from 'node:sqlite';
-import { foldCase, quoteName, rowidNames } from '#sql/names.ts';
-import { isDeniedName, isInternalName, type Refusal } from '#sql/statement-class.ts';
-import { moduleRuleOf } from '#sql/statement-rules.ts';
-import type { ParsedStatement } from '#sql/statement-text.ts';
-import { nameOf } from '#sql/tokenizer.ts';
+import { foldCase, quoteName, rowidNames } from '#db/sql/names.ts';
+import { isDeniedName, isInternalName, type Refusal } from '#db/sql/statement-class.ts';
+import { moduleRuleOf } from '#db/sql/statement-rules.ts';
+import type { ParsedStatement } from '#db/sql/statement-text.ts';
+import { nameOf } from '#db/sql/tokenizer.ts';
 import { functionTreatmentOf, refuseVectorStorage } from './extension-rules.ts';
 import type { AuthorizerCall, SchemaDb } from './schema-database.ts';
 

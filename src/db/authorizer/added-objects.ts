@@ -1,9 +1,10 @@
 // Finds the objects that a statement created without scanning the whole schema: new rows of
 // sqlite_schema have the highest rowids.
+
+import { foldCase } from '#db/sql/names.ts';
+import { parseVirtualTable } from '#db/sql/virtual-tables.ts';
 import type { Engine, EngineStatement } from '#db/sqlite/connection.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
-import { foldCase } from '#sql/names.ts';
-import { parseVirtualTable } from '#sql/virtual-tables.ts';
 
 const maxRowidSql = 'SELECT coalesce(max(rowid), 0) FROM main.sqlite_schema';
 

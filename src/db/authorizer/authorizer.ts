@@ -4,15 +4,12 @@
 // differ or corrupt the file, or needs connection state that outlives its request.
 
 import { isDeepStrictEqual } from 'node:util';
-import { columnChangeOf } from '#db/sqlite/alter-column.ts';
-import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
-import type { Allowed, AuthorizationResult, AuthorizeRequest } from '#protocol/authorization.ts';
-import { dbstatQueryOf } from '#sql/dbstat.ts';
-import { foldCase } from '#sql/names.ts';
-import { literalsOf } from '#sql/parameterize.ts';
-import { disclosureOf, isPragmaOn, type Pragma } from '#sql/pragmas.ts';
-import { createdKind } from '#sql/schema-rules.ts';
-import { isDataChange, isSchemaEdit, type Refusal } from '#sql/statement-class.ts';
+import { dbstatQueryOf } from '#db/sql/dbstat.ts';
+import { foldCase } from '#db/sql/names.ts';
+import { literalsOf } from '#db/sql/parameterize.ts';
+import { disclosureOf, isPragmaOn, type Pragma } from '#db/sql/pragmas.ts';
+import { createdKind } from '#db/sql/schema-rules.ts';
+import { isDataChange, isSchemaEdit, type Refusal } from '#db/sql/statement-class.ts';
 import {
   affectsAuthorization,
   type ParsedStatement,
@@ -20,9 +17,12 @@ import {
   parseUserText,
   type StatementText,
   touchesSchema,
-} from '#sql/statement-text.ts';
-import { nameOf } from '#sql/tokenizer.ts';
-import { hasUnorderedLimit } from '#sql/unordered-limit.ts';
+} from '#db/sql/statement-text.ts';
+import { nameOf } from '#db/sql/tokenizer.ts';
+import { hasUnorderedLimit } from '#db/sql/unordered-limit.ts';
+import { columnChangeOf } from '#db/sqlite/alter-column.ts';
+import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
+import type { Allowed, AuthorizationResult, AuthorizeRequest } from '#protocol/authorization.ts';
 import { describedByAll, withDescribedTables } from './described-tables.ts';
 import { withSingleQuotes } from './double-quoted.ts';
 import { refuseModule } from './extension-rules.ts';

@@ -1,10 +1,10 @@
 // Finds the tables that pragmas such as table_info describe, so that a user with table rules can
 // see the structure of its own tables without a right to the whole schema.
 
+import { disclosureOf } from '#db/sql/pragmas.ts';
+import type { ParsedStatement } from '#db/sql/statement-text.ts';
+import { nameOf } from '#db/sql/tokenizer.ts';
 import type { Allowed } from '#protocol/authorization.ts';
-import { disclosureOf } from '#sql/pragmas.ts';
-import type { ParsedStatement } from '#sql/statement-text.ts';
-import { nameOf } from '#sql/tokenizer.ts';
 import type { SchemaDb } from './schema-database.ts';
 
 /** A pragma by the name of its table, and its argument if that is a literal. */

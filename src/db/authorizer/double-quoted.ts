@@ -2,11 +2,11 @@
 // name; ours does not. Such strings are given single quotes before a statement is authorized and
 // logged, so every replica runs the same text whatever its settings.
 
+import { foldCase, quoteString } from '#db/sql/names.ts';
+import { createdKind } from '#db/sql/schema-rules.ts';
+import { type ParsedStatement, parseText } from '#db/sql/statement-text.ts';
+import { keywordOf, nameOf, type Token, tokensOf } from '#db/sql/tokenizer.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
-import { foldCase, quoteString } from '#sql/names.ts';
-import { createdKind } from '#sql/schema-rules.ts';
-import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
-import { keywordOf, nameOf, type Token, tokensOf } from '#sql/tokenizer.ts';
 import { refuseModule } from './extension-rules.ts';
 import { SchemaDb } from './schema-database.ts';
 

@@ -1,18 +1,19 @@
 // What SQL may do with the operator's extensions, and with the tables of sqlite-vec.
+
+import { operatorExtensions } from '#base/io/extension-list.ts';
 import { isBuiltIn, loadedLibraries } from '#db/extensions/libraries.ts';
+import { functionRuleOf } from '#db/sql/functions.ts';
+import { foldCase } from '#db/sql/names.ts';
+import type { Treatment } from '#db/sql/pragmas.ts';
+import { createdKind, isCall } from '#db/sql/schema-rules.ts';
+import type { Refusal } from '#db/sql/statement-class.ts';
+import { moduleRuleOf, moduleRules } from '#db/sql/statement-rules.ts';
+import type { ParsedStatement } from '#db/sql/statement-text.ts';
+import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
+import { parseVirtualTable, type VirtualTable } from '#db/sql/virtual-tables.ts';
 import { type Engine, StatementError } from '#db/sqlite/connection.ts';
 import type { Instruction } from '#db/sqlite/explain.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
-import { operatorExtensions } from '#io/extension-list.ts';
-import { functionRuleOf } from '#sql/functions.ts';
-import { foldCase } from '#sql/names.ts';
-import type { Treatment } from '#sql/pragmas.ts';
-import { createdKind, isCall } from '#sql/schema-rules.ts';
-import type { Refusal } from '#sql/statement-class.ts';
-import { moduleRuleOf, moduleRules } from '#sql/statement-rules.ts';
-import type { ParsedStatement } from '#sql/statement-text.ts';
-import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
-import { parseVirtualTable, type VirtualTable } from '#sql/virtual-tables.ts';
 import type { SchemaDb } from './schema-database.ts';
 
 /** For a lower-case name that `db.extensions` lists; otherwise undefined. */

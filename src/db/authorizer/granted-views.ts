@@ -12,10 +12,10 @@
 // A migration can replace a view, so each version of the schema decides again which grants apply.
 
 import { isDeepStrictEqual } from 'node:util';
+import { foldCase, quoteName } from '#db/sql/names.ts';
+import { barrierClause, viewShapeOf, withBooleansAsNames } from '#db/sql/view-shape.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
 import type { Allowed, AuthorizationResult } from '#protocol/authorization.ts';
-import { foldCase, quoteName } from '#sql/names.ts';
-import { barrierClause, viewShapeOf, withBooleansAsNames } from '#sql/view-shape.ts';
 import type { SchemaDb } from './schema-database.ts';
 
 type OpenSchema = (objects: readonly SchemaObject[]) => SchemaDb;

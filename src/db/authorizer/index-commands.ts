@@ -1,9 +1,9 @@
 // Settings of FTS5 indexes (`INSERT INTO ft(ft, rank) VALUES('pgsz', 4072)`), read from tokens.
 // Some values damage the index or make replicas differ, so a setting must be a literal. A trigger
 // on the table of settings cannot check them: SQLite would recurse without end.
-import { closingParenIndex, splitAtCommas } from '#sql/schema-rules.ts';
-import type { Refusal } from '#sql/statement-class.ts';
-import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
+import { closingParenIndex, splitAtCommas } from '#db/sql/schema-rules.ts';
+import type { Refusal } from '#db/sql/statement-class.ts';
+import { keywordOf, nameOf, type Token } from '#db/sql/tokenizer.ts';
 import { isRankRefused } from './extension-rules.ts';
 
 /** Limit on segments per level. With it, an index is full only after 256^8 writes. */

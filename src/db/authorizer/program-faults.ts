@@ -1,11 +1,12 @@
 // Finds statements whose bytecode would make replicas differ, or make SQLite misplace rows within a
 // table's b-tree. Such pages stop every writer, and fail snapshots and backups. A fault that can
 // only leave an index entry stale is not looked for: REINDEX repairs that.
+
+import { definitionsOf, generatedColumnsOf } from '#db/sql/generated-columns.ts';
+import { rowidNames } from '#db/sql/names.ts';
+import type { Refusal } from '#db/sql/statement-class.ts';
+import { keywordOf, nameOf, type Token, type TokenKind, tokensOf } from '#db/sql/tokenizer.ts';
 import { type Instruction, programsOf } from '#db/sqlite/explain.ts';
-import { definitionsOf, generatedColumnsOf } from '#sql/generated-columns.ts';
-import { rowidNames } from '#sql/names.ts';
-import type { Refusal } from '#sql/statement-class.ts';
-import { keywordOf, nameOf, type Token, type TokenKind, tokensOf } from '#sql/tokenizer.ts';
 
 type Program = readonly Instruction[];
 

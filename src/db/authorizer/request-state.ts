@@ -1,11 +1,11 @@
 // What the earlier statements of a request have done to its connection, assuming that each
 // succeeds. The writer stops a request where that assumption fails (see `affectsAuthorization`).
 
-import { isPragmaOn } from '#sql/pragmas.ts';
-import { tableQueryOf } from '#sql/schema-rules.ts';
-import { isSchemaEdit } from '#sql/statement-class.ts';
-import type { ParsedStatement } from '#sql/statement-text.ts';
-import { keywordOf, nameOf } from '#sql/tokenizer.ts';
+import { isPragmaOn } from '#db/sql/pragmas.ts';
+import { tableQueryOf } from '#db/sql/schema-rules.ts';
+import { isSchemaEdit } from '#db/sql/statement-class.ts';
+import type { ParsedStatement } from '#db/sql/statement-text.ts';
+import { keywordOf, nameOf } from '#db/sql/tokenizer.ts';
 
 /** Values of the request-scoped pragmas, by name. A missing one is off. */
 export type Settings = Readonly<Record<string, boolean>>;

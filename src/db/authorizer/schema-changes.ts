@@ -1,10 +1,9 @@
 // Runs DDL on the schema-only database and validates the resulting schema. It must open again, and
 // its stored SQL must still be accepted when a snapshot or a backup is checked.
-import { hasRowids, isVirtual, type SchemaObject } from '#db/sqlite/schema-objects.ts';
-import { statementBytesMax } from '#limits.ts';
-import type { AuthorizationResult } from '#protocol/authorization.ts';
-import { refuseBuiltins, refuseCommentInGenerated } from '#sql/generated-columns.ts';
-import { foldCase, quoteName, rowidNames } from '#sql/names.ts';
+
+import { statementBytesMax } from '#base/limits.ts';
+import { refuseBuiltins, refuseCommentInGenerated } from '#db/sql/generated-columns.ts';
+import { foldCase, quoteName, rowidNames } from '#db/sql/names.ts';
 import {
   argumentsOf,
   createdKind,
@@ -13,11 +12,13 @@ import {
   refuseSchemaText,
   tableConstraints,
   tableQueryOf,
-} from '#sql/schema-rules.ts';
-import type { Refusal } from '#sql/statement-class.ts';
-import { type ParsedStatement, parseText, recordedError } from '#sql/statement-text.ts';
-import { keywordOf, nameOf, type Token } from '#sql/tokenizer.ts';
-import { parseFts4Arguments, parseVirtualTable } from '#sql/virtual-tables.ts';
+} from '#db/sql/schema-rules.ts';
+import type { Refusal } from '#db/sql/statement-class.ts';
+import { type ParsedStatement, parseText, recordedError } from '#db/sql/statement-text.ts';
+import { keywordOf, nameOf, type Token } from '#db/sql/tokenizer.ts';
+import { parseFts4Arguments, parseVirtualTable } from '#db/sql/virtual-tables.ts';
+import { hasRowids, isVirtual, type SchemaObject } from '#db/sqlite/schema-objects.ts';
+import type { AuthorizationResult } from '#protocol/authorization.ts';
 import {
   functionTreatmentOf,
   isRankRefused,

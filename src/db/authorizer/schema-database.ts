@@ -7,8 +7,14 @@
 // undone by creating what it dropped or, if that is not enough, by building the database again.
 import { constants, DatabaseSync, type StatementSync } from 'node:sqlite';
 import { isDeepStrictEqual } from 'node:util';
+import { messageOf } from '#base/errors.ts';
+import { statementBytesMax } from '#base/limits.ts';
 import { currentFunctionNames } from '#db/determinism/time-functions.ts';
 import { extendSchemaDatabase } from '#db/extensions/schema-extensions.ts';
+import { foldCase, quoteName } from '#db/sql/names.ts';
+import type { Refusal } from '#db/sql/statement-class.ts';
+import { type ParsedStatement, parseText } from '#db/sql/statement-text.ts';
+import type { VirtualTable } from '#db/sql/virtual-tables.ts';
 import {
   alteredTable,
   type ColumnChange,
@@ -17,12 +23,6 @@ import {
 } from '#db/sqlite/alter-column.ts';
 import { type Instruction, parseInstruction } from '#db/sqlite/explain.ts';
 import { inLoadOrder, type SchemaObject, tablesAmong } from '#db/sqlite/schema-objects.ts';
-import { messageOf } from '#errors.ts';
-import { statementBytesMax } from '#limits.ts';
-import { foldCase, quoteName } from '#sql/names.ts';
-import type { Refusal } from '#sql/statement-class.ts';
-import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
-import type { VirtualTable } from '#sql/virtual-tables.ts';
 import { computedIndexRoots } from './program-faults.ts';
 import type { SchemaChange, Settings } from './request-state.ts';
 import { type SchemaRow, SchemaRows } from './schema-rows.ts';

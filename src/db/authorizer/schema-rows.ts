@@ -4,7 +4,7 @@
 // quadratic time. During a series of CREATEs the rows are therefore taken out of the table. SQLite
 // does not notice: it prepares statements from the schema in its memory, which stays complete.
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { foldCase } from '#sql/names.ts';
+import { foldCase } from '#db/sql/names.ts';
 
 /** A row of sqlite_schema. The index of a constraint has no SQL. */
 export interface SchemaRow {

@@ -5,12 +5,12 @@
 
 import { randomUUID } from 'node:crypto';
 import { constants } from 'node:sqlite';
+import { namesInFromClauses } from '#db/sql/from-clauses.ts';
+import { foldCase, quoteName, quoteString } from '#db/sql/names.ts';
+import type { Refusal } from '#db/sql/statement-class.ts';
+import { type ParsedStatement, parseText, touchesSchema } from '#db/sql/statement-text.ts';
+import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 import type { Instruction } from '#db/sqlite/explain.ts';
-import { namesInFromClauses } from '#sql/from-clauses.ts';
-import { foldCase, quoteName, quoteString } from '#sql/names.ts';
-import type { Refusal } from '#sql/statement-class.ts';
-import { type ParsedStatement, parseText, touchesSchema } from '#sql/statement-text.ts';
-import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 import { AccessedObjects } from './action-rules.ts';
 import { listedTreatmentOf, refuseChosenRank, refuseExtensionTables } from './extension-rules.ts';
 import { refuseComputedReplace, refuseStaleCursor, usesCursorIds } from './program-faults.ts';

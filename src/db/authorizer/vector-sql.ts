@@ -4,12 +4,13 @@
 //   table in JavaScript could not query its own connection.
 // - A vector index is told the dimensions of its column, so that it can check each written row.
 // - Distances are computed by sqlite-vec directly, several times as fast as through JavaScript.
+
+import { nativeDistances } from '#db/sql/functions.ts';
+import { quoteName } from '#db/sql/names.ts';
+import { argumentsOf, closingParenIndex, createdKind } from '#db/sql/schema-rules.ts';
+import { type ParsedStatement, parseText } from '#db/sql/statement-text.ts';
+import { keywordOf, nameOf, type Token, tokensOf } from '#db/sql/tokenizer.ts';
 import { hasRowids } from '#db/sqlite/schema-objects.ts';
-import { nativeDistances } from '#sql/functions.ts';
-import { quoteName } from '#sql/names.ts';
-import { argumentsOf, closingParenIndex, createdKind } from '#sql/schema-rules.ts';
-import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
-import { keywordOf, nameOf, type Token, tokensOf } from '#sql/tokenizer.ts';
 import type { SchemaDb } from './schema-database.ts';
 
 /** The translated statement, which is the same object if it needs no change. */

@@ -1,9 +1,9 @@
 // The temporary files of backups. This module does not load SQLite, so the node process can use it.
 import { join } from 'node:path';
+import type { FileSystem } from '#base/io/file-system.ts';
+import type { FileEffects } from '#base/io/write-file-atomically.ts';
 import { ensureDirectory } from '#db/storage/database-files.ts';
 import { backupsDirectory } from '#db/storage/generations.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import type { FileEffects } from '#io/write-file-atomically.ts';
 
 /** The data directory to back up. */
 export interface BackupSource extends FileEffects {

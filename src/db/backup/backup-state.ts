@@ -1,12 +1,12 @@
 // Computes the position and content hash that describe a backup, and verifies backup files.
 
+import { CodedError } from '#base/errors.ts';
 import { disableUnlistedRanks, refuseUnlistedNames } from '#db/authorizer/extension-rules.ts';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { findPageDamage, findPageDamageInCopy } from '#db/snapshot/find-damage.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { type Position, PositionStore } from '#db/storage/position.ts';
-import { CodedError } from '#errors.ts';
 
 /** The content hash of a backup. It excludes the statistics of ANALYZE. */
 export interface FileContent {

@@ -1,9 +1,9 @@
 // A VACUUM INTO that preserves the content hash.
 
 import { isDeepStrictEqual } from 'node:util';
+import { invariant } from '#base/invariant.ts';
+import { quoteString } from '#db/sql/names.ts';
 import { type Engine, noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts';
-import { invariant } from '#invariant.ts';
-import { quoteString } from '#sql/names.ts';
 
 const hasCounters = (engine: Engine): boolean =>
   engine.value("SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_sequence'") === 1;

@@ -6,7 +6,7 @@
 // Choosing the right version of a page is left to SQLite. This finds bytes that were changed on
 // their way into the copy.
 import { crc32 } from 'node:zlib';
-import type { OpenFile } from '#io/file-system.ts';
+import type { OpenFile } from '#base/io/file-system.ts';
 
 /** SQLite gives a copy its own counters there. */
 const databaseHeaderBytes = 100;

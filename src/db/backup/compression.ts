@@ -3,9 +3,9 @@
 import { createHash } from 'node:crypto';
 import { Readable, type Transform } from 'node:stream';
 import { constants, createGunzip, createGzip } from 'node:zlib';
-import type { FileSystem } from '#io/file-system.ts';
-import type { UnlinkedFile } from '#io/large-file.ts';
-import { readChunks } from '#io/large-file.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
+import type { UnlinkedFile } from '#base/io/large-file.ts';
+import { readChunks } from '#base/io/large-file.ts';
 
 const gzipChunkBytes = 256 * 1024;
 

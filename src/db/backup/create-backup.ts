@@ -1,12 +1,12 @@
 // Creates a backup as a SQLite file without the cluster's members and users. Unless it is vacuumed,
 // deleted rows may remain in free pages. Runs in a separate process.
 
+import { CodedError } from '#base/errors.ts';
+import { openUnlinked, type UnlinkedFile } from '#base/io/large-file.ts';
 import type { CopyHooks } from '#db/snapshot/copy-database.ts';
 import { findPageDamageQuickly } from '#db/snapshot/find-damage.ts';
 import { type Engine, noBindings } from '#db/sqlite/connection.ts';
 import { damageAdvice } from '#db/sqlite/damage.ts';
-import { CodedError } from '#errors.ts';
-import { openUnlinked, type UnlinkedFile } from '#io/large-file.ts';
 import { openBackupCopy } from './backup-copy.ts';
 import { type BackupSource, newBackupPath, removeBackupFile } from './backup-path.ts';
 import { compactReplica } from './compact-copy.ts';

@@ -3,6 +3,11 @@
 // instead of their shadow tables, so that the dump loads again.
 
 import { isUtf8 } from 'node:buffer';
+import { CodedError } from '#base/errors.ts';
+import { foldCase, quoteName, quoteString } from '#db/sql/names.ts';
+import { scriptStatementOf } from '#db/sql/split-sql.ts';
+import { isInternalName } from '#db/sql/statement-class.ts';
+import type { VirtualTable } from '#db/sql/virtual-tables.ts';
 import { type Engine, noBindings, type SqlValue } from '#db/sqlite/connection.ts';
 import { ignoreStatementError } from '#db/sqlite/machine-errors.ts';
 import {
@@ -12,11 +17,6 @@ import {
   type TableKind,
   tablesAmong,
 } from '#db/sqlite/schema-objects.ts';
-import { CodedError } from '#errors.ts';
-import { foldCase, quoteName, quoteString } from '#sql/names.ts';
-import { scriptStatementOf } from '#sql/split-sql.ts';
-import { isInternalName } from '#sql/statement-class.ts';
-import type { VirtualTable } from '#sql/virtual-tables.ts';
 
 type Table = SchemaObject & TableKind;
 

@@ -3,12 +3,13 @@
 // checks then stands for them, so nothing needs to open the backup again.
 //
 // The file keeps the internal tables that a replay needs, but not the members and users.
+
+import { CodedError } from '#base/errors.ts';
+import { type FileSystem, systemErrorCode } from '#base/io/file-system.ts';
 import { hashContent } from '#db/reader/content-hash.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { configurationKey } from '#db/storage/position.ts';
-import { CodedError } from '#errors.ts';
-import { type FileSystem, systemErrorCode } from '#io/file-system.ts';
 import type { BackupSource } from './backup-path.ts';
 import { type FileContent, verifyBackupFile } from './backup-state.ts';
 import { hasAllPages } from './compare-pages.ts';

@@ -3,9 +3,9 @@
 //
 // The WAL is checkpointed only after `sync`, so events that a crash loses can be read again.
 
+import { invariant } from '#base/invariant.ts';
+import type { OpenFile } from '#base/io/file-system.ts';
 import { WalTail, type WrittenPages } from '#db/storage/wal-tail.ts';
-import { invariant } from '#invariant.ts';
-import type { OpenFile } from '#io/file-system.ts';
 import { eventBytes, type GapReason, gapEvent } from './change-event.ts';
 import type { ChangeStore, EntryEvents, StoredPosition } from './change-store.ts';
 import { CommitReader } from './commit-changes.ts';

@@ -1,6 +1,9 @@
 // Stores change events in a separate database of bounded size, dropping the oldest first. Only the
 // writer writes to it. See docs/internals/formats/changes.md.
 import { dirname, join } from 'node:path';
+import { CodedError } from '#base/errors.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
+import { refuseNewerFormat } from '#base/version.ts';
 import {
   type Engine,
   type EngineStatement,
@@ -12,9 +15,6 @@ import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import { ensureDirectory, fileBytes, syncFile } from '#db/storage/database-files.ts';
 import type { WalPosition } from '#db/storage/wal-tail.ts';
 import { resyncWal } from '#db/storage/write-ahead-log.ts';
-import { CodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import { refuseNewerFormat } from '#version.ts';
 import { type ChangeEvent, eventBytes } from './change-event.ts';
 import { eventOverheadBytes, evictedFraction } from './limits.ts';
 

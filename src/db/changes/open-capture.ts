@@ -1,7 +1,8 @@
 // Opens change capture for a generation.
+
+import type { FileSystem } from '#base/io/file-system.ts';
 import type { DatabasePaths } from '#db/storage/database-files.ts';
 import { vacuumedAt } from '#db/storage/generations.ts';
-import type { FileSystem } from '#io/file-system.ts';
 import { Capture } from './capture.ts';
 import { ChangeStore } from './change-store.ts';
 

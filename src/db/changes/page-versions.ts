@@ -1,8 +1,9 @@
 // Reads pages as they were before and after a transaction, from the database file and the WAL.
+
+import { invariant } from '#base/invariant.ts';
+import type { OpenFile } from '#base/io/file-system.ts';
 import { pageBytesFrom } from '#db/storage/database-files.ts';
 import type { WrittenPages } from '#db/storage/wal-tail.ts';
-import { invariant } from '#invariant.ts';
-import type { OpenFile } from '#io/file-system.ts';
 
 /** Reads one version of a database. */
 export interface PageReader {

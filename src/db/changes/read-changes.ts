@@ -1,12 +1,12 @@
 // Reads stored events through a read-only connection, in order and in whole entries.
 
+import type { FileSystem } from '#base/io/file-system.ts';
 import {
   type Engine,
   type EngineStatement,
   noBindings,
   openEngine,
 } from '#db/sqlite/connection.ts';
-import type { FileSystem } from '#io/file-system.ts';
 import type { ChangesPage, ChangesRange, ReadEvent } from '#protocol/changes.ts';
 import { eventBytes } from './change-event.ts';
 import { changeStorePath } from './change-store.ts';

@@ -1,8 +1,8 @@
 // Finds the rows that a transaction changed by comparing the old and new versions of its pages.
 // Rows that only moved cancel out. The cost depends on the pages written, not the database's size.
 
+import { invariant } from '#base/invariant.ts';
 import type { WrittenPages } from '#db/storage/wal-tail.ts';
-import { invariant } from '#invariant.ts';
 import { changedBytesMax } from './limits.ts';
 import type { PageReader, PageVersions } from './page-versions.ts';
 import type { TreeMap } from './tree-map.ts';

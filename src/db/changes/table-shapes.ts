@@ -1,10 +1,10 @@
 // Derives each table's record layout from the pages of sqlite_schema in a given version of the
 // database, without using the writer's connection.
 
+import { foldCase, quoteName } from '#db/sql/names.ts';
+import { tokensOf } from '#db/sql/tokenizer.ts';
 import { type Engine, noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts';
 import { type SchemaObject, tablesAmong } from '#db/sqlite/schema-objects.ts';
-import { foldCase, quoteName } from '#sql/names.ts';
-import { tokensOf } from '#sql/tokenizer.ts';
 import type { PageReader } from './page-versions.ts';
 import { decodeRecord, readPayload, type TextDecoding, walkTree } from './tree-page.ts';
 

@@ -1,8 +1,9 @@
 // Parses SQLite's b-tree pages and records (https://sqlite.org/fileformat2.html). A WITHOUT ROWID
 // table is an index b-tree, whose interior pages also hold rows.
+
+import { invariant } from '#base/invariant.ts';
 import type { SqlValue } from '#db/sqlite/connection.ts';
 import { textFromBytes } from '#db/sqlite/json-text.ts';
-import { invariant } from '#invariant.ts';
 import type { PageReader } from './page-versions.ts';
 
 /** A row as stored in a page. */

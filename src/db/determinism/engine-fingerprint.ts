@@ -1,9 +1,9 @@
 // Identifies the engine: the SQLite build, its functions, extensions and floating-point behaviour.
 // Peers compare fingerprints, and each log entry names the engine that executed it.
 import { createHash } from 'node:crypto';
+import { operatorExtensions } from '#base/io/extension-list.ts';
+import { version } from '#base/version.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
-import { operatorExtensions } from '#io/extension-list.ts';
-import { version } from '#version.ts';
 import { defineDeterministicFunctions } from './deterministic-functions.ts';
 
 /** Hexadecimal digits kept of each digest. */

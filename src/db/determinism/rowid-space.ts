@@ -5,6 +5,10 @@
 // check triggers reject the row. They fire before ordinary triggers and are not stored in the file.
 // Shadow tables get them too, since full-text and R-tree tables allocate rowids there.
 
+import { foldCase, quoteName, quoteString, rowidNames } from '#db/sql/names.ts';
+import { createdKind } from '#db/sql/schema-rules.ts';
+import type { ParsedStatement } from '#db/sql/statement-text.ts';
+import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 import {
   type Engine,
   type EngineStatement,
@@ -13,10 +17,6 @@ import {
   type SqlValue,
 } from '#db/sqlite/connection.ts';
 import { hasRowids, type SchemaObject, tablesOf } from '#db/sqlite/schema-objects.ts';
-import { foldCase, quoteName, quoteString, rowidNames } from '#sql/names.ts';
-import { createdKind } from '#sql/schema-rules.ts';
-import type { ParsedStatement } from '#sql/statement-text.ts';
-import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 import { rowTriggerPrefix, timeTriggerPrefix, timeTriggersOf } from './stored-times.ts';
 import { changeTemporaryTriggers } from './temporary-triggers.ts';
 

@@ -4,11 +4,12 @@
 // day. SQLite's own date() knows that it is called for an index, and fails. The writer's
 // replacement cannot know. So a temporary trigger evaluates such expressions once more for each
 // written row, with variants of the functions that fail as SQLite's do.
+
+import { foldCase, quoteName, rowidNames } from '#db/sql/names.ts';
+import { argumentsOf, closingParenIndex } from '#db/sql/schema-rules.ts';
+import { keywordOf, nameOf, type Token, tokensOf } from '#db/sql/tokenizer.ts';
 import { type Engine, noBindings } from '#db/sqlite/connection.ts';
 import { hasRowids } from '#db/sqlite/schema-objects.ts';
-import { foldCase, quoteName, rowidNames } from '#sql/names.ts';
-import { argumentsOf, closingParenIndex } from '#sql/schema-rules.ts';
-import { keywordOf, nameOf, type Token, tokensOf } from '#sql/tokenizer.ts';
 import { changeTemporaryTriggers } from './temporary-triggers.ts';
 import { pureVariantOf, timeFunctionNames } from './time-functions.ts';
 

@@ -1,9 +1,9 @@
 // Creates and drops the writer's own TEMP triggers, of which each table has two or more.
 
+import { invariant } from '#base/invariant.ts';
+import { quoteName, quoteString } from '#db/sql/names.ts';
+import { keywordOf, tokensOf } from '#db/sql/tokenizer.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
-import { invariant } from '#invariant.ts';
-import { quoteName, quoteString } from '#sql/names.ts';
-import { keywordOf, tokensOf } from '#sql/tokenizer.ts';
 
 /**
  * SQLite scans the TEMP schema for each CREATE or DROP. Beyond this many, it is cheaper to edit

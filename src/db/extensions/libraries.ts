@@ -1,15 +1,15 @@
 // Loads the native extensions once per process, and finds out what each adds to SQLite.
 import Database from 'better-sqlite3';
 import { getLoadablePath } from 'sqlite-vec';
-import { messageOf } from '#errors.ts';
+import { messageOf } from '#base/errors.ts';
 import {
   type Extension,
   extensionError,
   operatorExtensions,
   verifyExtension,
-} from '#io/extension-list.ts';
-import { functionRuleOf } from '#sql/functions.ts';
-import { moduleRuleOf } from '#sql/statement-rules.ts';
+} from '#base/io/extension-list.ts';
+import { functionRuleOf } from '#db/sql/functions.ts';
+import { moduleRuleOf } from '#db/sql/statement-rules.ts';
 
 /** A row of `PRAGMA function_list`. */
 export interface Signature {

@@ -2,7 +2,7 @@
 import { createRequire } from 'node:module';
 import { LRUCache } from 'lru-cache';
 import type { RE2JS } from 're2js';
-import { messageOf } from '#errors.ts';
+import { messageOf } from '#base/errors.ts';
 import { functionError, type Value } from './scalar-function.ts';
 
 /** On first use, because it costs every process 4 MiB and a slower start. */

@@ -5,9 +5,9 @@
 // instance of the library, when a text first mentions one of its modules.
 import { basename } from 'node:path';
 import type { DatabaseSync } from 'node:sqlite';
-import type { Extension } from '#io/extension-list.ts';
-import { copyLibrary } from '#io/library-copy.ts';
-import { addedFunctions } from '#sql/functions.ts';
+import type { Extension } from '#base/io/extension-list.ts';
+import { copyLibrary } from '#base/io/library-copy.ts';
+import { addedFunctions } from '#db/sql/functions.ts';
 import { loadExtension, loadedLibraries, type Signature } from './libraries.ts';
 
 /** By the path of the original. */

@@ -1,6 +1,6 @@
 // libSQL's vector functions, for 32-bit floats. A vector is a blob of little-endian floats, as in
 // sqlite-vec, or text such as '[1,2.5]'. db/authorizer/vector-sql.ts does the rest of the dialect.
-import { nativeDistances, otherVectorTypes } from '#sql/functions.ts';
+import { nativeDistances, otherVectorTypes } from '#db/sql/functions.ts';
 import { functionError, type ScalarFunction, type Value } from './scalar-function.ts';
 
 const elementBytes = 4;

@@ -1,13 +1,13 @@
 // Builds a generation from the chunks of a load: writes and validates the file, adds Stockade's
 // internal tables, and syncs it. Files left by a crash are removed at the next start.
 
+import { CodedError } from '#base/errors.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
+import { withPeriodicSync } from '#base/io/large-file.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { buildGeneration } from '#db/storage/generations.ts';
 import { type Position, PositionStore } from '#db/storage/position.ts';
 import { readUnverifiedIndex, updateUnverifiedIndex } from '#db/storage/verification.ts';
-import { CodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import { withPeriodicSync } from '#io/large-file.ts';
 import { checkFile } from './check-file.ts';
 import { type LoadEnd, LoadStore } from './load-store.ts';
 

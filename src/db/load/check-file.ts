@@ -3,6 +3,8 @@
 // reaches the same result for the same bytes.
 
 import { isUtf8 } from 'node:buffer';
+import { CodedError } from '#base/errors.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
 import { isRankRefused } from '#db/authorizer/extension-rules.ts';
 import { crisisMergeMax, indexPageBytesMax } from '#db/authorizer/index-commands.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
@@ -10,6 +12,8 @@ import { rowidLimit } from '#db/determinism/rowid-space.ts';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
 import { findPageDamage, isTreeCorruption } from '#db/snapshot/find-damage.ts';
 import { checkHeader } from '#db/snapshot/snapshot-file.ts';
+import { foldCase, quoteName } from '#db/sql/names.ts';
+import { keywordOf, tokensOf } from '#db/sql/tokenizer.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError, MachineError } from '#db/sqlite/machine-errors.ts';
 import { columnsOf, hasRowids, type SchemaObject, tablesOf } from '#db/sqlite/schema-objects.ts';
@@ -19,10 +23,6 @@ import {
   readerSettings,
 } from '#db/storage/connection-settings.ts';
 import { prepareSegmentCheck } from '#db/storage/fts-segments.ts';
-import { CodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import { foldCase, quoteName } from '#sql/names.ts';
-import { keywordOf, tokensOf } from '#sql/tokenizer.ts';
 
 /** Codes that blame the file here, although elsewhere they blame the disk. */
 const corruptFileCode = /^SQLITE_(?:CORRUPT|NOTADB)/;

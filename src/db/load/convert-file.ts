@@ -2,11 +2,14 @@
 // with the standard page size, and without Stockade's internal tables. Runs in the load process.
 
 import { createHash } from 'node:crypto';
+import type { FileSystem } from '#base/io/file-system.ts';
+import { readChunks } from '#base/io/large-file.ts';
 import { singleQuotedSchema } from '#db/authorizer/double-quoted.ts';
 import { compactCopy } from '#db/backup/compact-copy.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
 import { checkTable, checkTables } from '#db/snapshot/find-damage.ts';
+import { quoteName, quoteString } from '#db/sql/names.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import {
   columnsOf,
@@ -21,9 +24,6 @@ import {
   readerSettings,
 } from '#db/storage/connection-settings.ts';
 import { headerMagic, pageBytesFrom } from '#db/storage/database-files.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import { readChunks } from '#io/large-file.ts';
-import { quoteName, quoteString } from '#sql/names.ts';
 import {
   checkFile,
   checkPages,

@@ -1,9 +1,9 @@
 // The replicated state of the load in progress: its chunks and its write lock. Both are stored in
 // the database, so they survive restarts and snapshots. Expiry uses cluster time.
 import { createHash } from 'node:crypto';
+import { countBulk } from '#base/io/garbage-collector.ts';
 import { type Engine, noBindings } from '#db/sqlite/connection.ts';
 import type { PositionStore } from '#db/storage/position.ts';
-import { countBulk } from '#io/garbage-collector.ts';
 import { type LoadStep, loadExpiryMs } from '#protocol/load-step.ts';
 
 const activeKey = 'load';

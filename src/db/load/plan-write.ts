@@ -2,14 +2,14 @@
 // cluster authorizes and prepares a few texts, however many rows there are. The request is
 // authorized like any other, so no permission depends on this module.
 
+import { loadRequestBytesMax, loadRequestStatementsMax, parametersMax } from '#base/limits.ts';
+import { literalsOf, parameterize } from '#db/sql/parameterize.ts';
+import { parseUserText } from '#db/sql/statement-text.ts';
+import { keywordOf, nameOf, type Token, tokensOf } from '#db/sql/tokenizer.ts';
 import { type Engine, type EngineStatement, openEngine } from '#db/sqlite/connection.ts';
-import { loadRequestBytesMax, loadRequestStatementsMax, parametersMax } from '#limits.ts';
 import type { WritePlan } from '#protocol/backend.ts';
 import type { Statement, Value } from '#protocol/command.ts';
 import { encodeStatements } from '#protocol/statement-codec.ts';
-import { literalsOf, parameterize } from '#sql/parameterize.ts';
-import { parseUserText } from '#sql/statement-text.ts';
-import { keywordOf, nameOf, type Token, tokensOf } from '#sql/tokenizer.ts';
 import { leadingKeywords, leadingTokens, type ScriptStatement } from './read-script.ts';
 import { mustRun } from './run-script.ts';
 import { classifyStatement, isPlainControl, type ScriptAction } from './scan-script.ts';

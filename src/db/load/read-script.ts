@@ -1,9 +1,9 @@
 // Splits a stream of SQL text into statements. Memory use follows the longest statement, not the
 // script. The split is not a security boundary: see `ScriptRunner.#executeOne`.
 import { isUtf8 } from 'node:buffer';
-import { dumpStatementBytesMax } from '#limits.ts';
+import { dumpStatementBytesMax } from '#base/limits.ts';
+import { keywordOf, type Token, tokenFrom, tokensOf } from '#db/sql/tokenizer.ts';
 import { scriptError } from '#protocol/load-errors.ts';
-import { keywordOf, type Token, tokenFrom, tokensOf } from '#sql/tokenizer.ts';
 
 export interface ScriptStatement {
   /** From its first token up to its semicolon, which is left out. */

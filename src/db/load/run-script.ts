@@ -5,12 +5,12 @@ import { withSingleQuotes } from '#db/authorizer/double-quoted.ts';
 import { disableUnlistedRanks, refuseUnlistedNames } from '#db/authorizer/extension-rules.ts';
 import { SchemaDb } from '#db/authorizer/schema-database.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
+import { foldCase, quoteName, quoteString } from '#db/sql/names.ts';
+import { parseUserText } from '#db/sql/statement-text.ts';
+import { keywordOf } from '#db/sql/tokenizer.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { scriptError } from '#protocol/load-errors.ts';
-import { foldCase, quoteName, quoteString } from '#sql/names.ts';
-import { parseUserText } from '#sql/statement-text.ts';
-import { keywordOf } from '#sql/tokenizer.ts';
 import { leadingTokens, type ScriptStatement } from './read-script.ts';
 import { classifyStatement, type VirtualRow } from './scan-script.ts';
 

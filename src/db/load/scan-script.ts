@@ -6,9 +6,9 @@ import {
   loadRequestStatementsMax,
   loadSchemaChangesMax,
   payloadBytesMax,
-} from '#limits.ts';
+} from '#base/limits.ts';
+import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 import { scriptError } from '#protocol/load-errors.ts';
-import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 import { leadingKeywords, leadingTokens, type ScriptStatement } from './read-script.ts';
 
 /** A virtual table's row in sqlite_schema. */

@@ -2,6 +2,10 @@
 // file that is made from it.
 
 import { join } from 'node:path';
+import { CodedError } from '#base/errors.ts';
+import type { OpenFile } from '#base/io/file-system.ts';
+import { dropFile, readChunks, withPeriodicSync } from '#base/io/large-file.ts';
+import type { FileEffects } from '#base/io/write-file-atomically.ts';
 import { indexLiteralsOf } from '#db/authorizer/authorizer.ts';
 import { removeBackupFile } from '#db/backup/backup-path.ts';
 import { copyDatabase } from '#db/snapshot/copy-database.ts';
@@ -14,10 +18,6 @@ import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { ensureEmptyDirectory, uploadsDirectory } from '#db/storage/generations.ts';
 import { PositionStore } from '#db/storage/position.ts';
 import { busyTimeoutMs } from '#db/storage/write-ahead-log.ts';
-import { CodedError } from '#errors.ts';
-import type { OpenFile } from '#io/file-system.ts';
-import { dropFile, readChunks, withPeriodicSync } from '#io/large-file.ts';
-import type { FileEffects } from '#io/write-file-atomically.ts';
 import type { PlanOptions, WritePlan } from '#protocol/backend.ts';
 import { type ConvertedFile, convertFile, dropInternalTables } from './convert-file.ts';
 import { planScript } from './plan-script.ts';

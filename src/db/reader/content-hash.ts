@@ -3,6 +3,10 @@
 // digests.
 
 import { createHash, type Hash } from 'node:crypto';
+import { CodedError } from '#base/errors.ts';
+import { foldCase, quoteName } from '#db/sql/names.ts';
+import { isInternalName } from '#db/sql/statement-class.ts';
+import { nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 import { type Engine, noBindings, type SqlValue, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { ignoreStatementError } from '#db/sqlite/machine-errors.ts';
 import {
@@ -12,10 +16,6 @@ import {
   type TableKind,
   tablesOf,
 } from '#db/sqlite/schema-objects.ts';
-import { CodedError } from '#errors.ts';
-import { foldCase, quoteName } from '#sql/names.ts';
-import { isInternalName } from '#sql/statement-class.ts';
-import { nameOf, tokensOf } from '#sql/tokenizer.ts';
 import type { ContentHash } from './reply-schemas.ts';
 
 /** The digest of one table. */

@@ -1,5 +1,6 @@
 // Compares the tables of a live database with their indexes, which the content hash does not read.
 
+import type { FileSystem } from '#base/io/file-system.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { checkableTables, checkTable } from '#db/snapshot/find-damage.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
@@ -7,7 +8,6 @@ import { isMachineError } from '#db/sqlite/machine-errors.ts';
 import { applySettings, readerSettings } from '#db/storage/connection-settings.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { busyTimeoutMs } from '#db/storage/write-ahead-log.ts';
-import type { FileSystem } from '#io/file-system.ts';
 
 /**
  * The names of the tables that a load would find damaged, sorted. Each table is read in its own

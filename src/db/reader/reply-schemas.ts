@@ -1,8 +1,8 @@
 // What a reader returns, as the schemas that its parent checks, and their types.
 
 import * as Type from 'typebox';
-import { amount, bytes, fields, flag, type Message, text } from '#json/message-shape.ts';
-import { count, hexDigits } from '#json/shapes.ts';
+import { amount, bytes, fields, flag, type Message, text } from '#base/json/message-shape.ts';
+import { count, hexDigits } from '#base/json/shapes.ts';
 import { costsSchema } from '#protocol/outcome-schema.ts';
 
 export const rowsSchema = fields({

@@ -2,8 +2,16 @@
 // independent: token classification, occupied ATTACH slots, query_only and a read-only file.
 // A statement that changes anything is an error here, as it is in rqlite.
 
+import { CodedError } from '#base/errors.ts';
+import { invariant } from '#base/invariant.ts';
+import type { Clock } from '#base/io/clock.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
+import type { Random } from '#base/io/random.ts';
+import { firstChunkBytes, laterChunkBytes, rowBytesMax } from '#base/limits.ts';
 import { Authorizer } from '#db/authorizer/authorizer.ts';
 import { forgetPatterns } from '#db/extensions/regexp.ts';
+import { isInternalName } from '#db/sql/statement-class.ts';
+import type { ParsedStatement } from '#db/sql/statement-text.ts';
 import { bindParameters } from '#db/sqlite/bind-parameters.ts';
 import {
   type Bindings,
@@ -27,18 +35,10 @@ import { type CachedStatement, type CachedText, TextCache } from '#db/sqlite/tex
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { PositionStore } from '#db/storage/position.ts';
 import { openQueryConnection, type QueryConnection } from '#db/storage/query-connection.ts';
-import { CodedError } from '#errors.ts';
-import { invariant } from '#invariant.ts';
-import type { Clock } from '#io/clock.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import type { Random } from '#io/random.ts';
-import { firstChunkBytes, laterChunkBytes, rowBytesMax } from '#limits.ts';
 import type { AuthorizeReply, AuthorizeRequest } from '#protocol/authorization.ts';
 import type { Sql, Statement } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { addFailure, CostMeter, type StatementCost } from '#protocol/statement-cost.ts';
-import { isInternalName } from '#sql/statement-class.ts';
-import type { ParsedStatement } from '#sql/statement-text.ts';
 import { hashContent } from './content-hash.ts';
 import { encodedRowsMax, prepareEncoded, readEncoded } from './encoded-query.ts';
 import type { ContentHash, ReaderRows } from './reply-schemas.ts';

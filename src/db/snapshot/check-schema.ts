@@ -1,6 +1,10 @@
 // Validates the schema of an untrusted database file by authorizing each object's definition.
 
+import type { CodedError } from '#base/errors.ts';
 import { Authorizer } from '#db/authorizer/authorizer.ts';
+import { foldCase } from '#db/sql/names.ts';
+import { isInternalName } from '#db/sql/statement-class.ts';
+import { keywordOf, tokensOf } from '#db/sql/tokenizer.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
 import {
   inLoadOrder,
@@ -9,11 +13,7 @@ import {
   type StoredObject,
   tablesAmong,
 } from '#db/sqlite/schema-objects.ts';
-import type { CodedError } from '#errors.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
-import { foldCase } from '#sql/names.ts';
-import { isInternalName } from '#sql/statement-class.ts';
-import { keywordOf, tokensOf } from '#sql/tokenizer.ts';
 
 /** Creates the error for an invalid file; `reason` is appended to the message. */
 export type ErrorFactory = (reason: string) => CodedError;

@@ -1,5 +1,9 @@
 // Validates the header, pages, metadata and schema of a received snapshot. As SQLite advises for
 // untrusted files, it is opened read-only, in a process that can be killed.
+
+import { CodedError } from '#base/errors.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
+import type { Message } from '#base/json/message-shape.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import {
   applySettings,
@@ -12,9 +16,6 @@ import {
   type StoredConfiguration,
   storedConfiguration,
 } from '#db/storage/stored-configuration.ts';
-import { CodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import type { Message } from '#json/message-shape.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { checkSchema } from './check-schema.ts';
 import { findPageDamageInCopy } from './find-damage.ts';

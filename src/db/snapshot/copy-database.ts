@@ -1,9 +1,9 @@
 // Copies the database in one read transaction, without blocking the writer.
 import { dirname } from 'node:path';
+import type { FileSystem } from '#base/io/file-system.ts';
 import { type Engine, openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles, syncFile } from '#db/storage/database-files.ts';
 import { busyTimeoutMs } from '#db/storage/write-ahead-log.ts';
-import type { FileSystem } from '#io/file-system.ts';
 import { requireDiskSpace } from './snapshot-file.ts';
 
 /** Both run in the read transaction of the copy, and may throw to cancel it. */

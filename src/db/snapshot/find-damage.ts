@@ -3,12 +3,12 @@
 // snapshot or a restore.
 
 import { disableUnlistedRanks } from '#db/authorizer/extension-rules.ts';
+import { generatedColumnsOf } from '#db/sql/generated-columns.ts';
+import { quoteString } from '#db/sql/names.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { ignoreStatementError } from '#db/sqlite/machine-errors.ts';
 import { columnsOf, type SchemaObject, tablesOf } from '#db/sqlite/schema-objects.ts';
 import { applySettings, readerSettings } from '#db/storage/connection-settings.ts';
-import { generatedColumnsOf } from '#sql/generated-columns.ts';
-import { quoteString } from '#sql/names.ts';
 
 const pageFinding = /^(?:\*\*\* in database |wrong # of entries in index )/;
 

@@ -6,6 +6,9 @@ import { dirname, join } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { constants, createZstdDecompress } from 'node:zlib';
+import { CodedError } from '#base/errors.ts';
+import { clearDirectory, type FileSystem, type OpenFile } from '#base/io/file-system.ts';
+import { dropFile, readChunks, withPeriodicSync } from '#base/io/large-file.ts';
 import {
   claimPath,
   databaseName,
@@ -13,9 +16,6 @@ import {
   incomingDirectory,
   snapshotGeneration,
 } from '#db/storage/generations.ts';
-import { CodedError } from '#errors.ts';
-import { clearDirectory, type FileSystem, type OpenFile } from '#io/file-system.ts';
-import { dropFile, readChunks, withPeriodicSync } from '#io/large-file.ts';
 import { type CheckedSnapshot, checkSnapshot, invalidSnapshotError } from './check-snapshot.ts';
 import { chunkBytes, requireDiskSpace, type SnapshotOffer, windowLogMax } from './snapshot-file.ts';
 

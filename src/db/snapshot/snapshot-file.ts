@@ -1,8 +1,9 @@
 // The snapshot file format, and helpers for handling large copies of the database.
+
+import { CodedError } from '#base/errors.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
+import type { Message } from '#base/json/message-shape.ts';
 import { headerMagic, pageBytesFrom } from '#db/storage/database-files.ts';
-import { CodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import type { Message } from '#json/message-shape.ts';
 import type { ErrorFactory } from './check-schema.ts';
 import type { offerSchema } from './snapshot-schemas.ts';
 

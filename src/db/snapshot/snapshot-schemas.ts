@@ -1,7 +1,7 @@
 // What the processes that create and validate a snapshot report about it.
 import * as Type from 'typebox';
-import { fields, flag, text, texts } from '#json/message-shape.ts';
-import { count, hexDigits } from '#json/shapes.ts';
+import { fields, flag, text, texts } from '#base/json/message-shape.ts';
+import { count, hexDigits } from '#base/json/shapes.ts';
 import type { Membership } from '#raft/membership.ts';
 
 export const membershipSchema = Type.Unsafe<Membership>(

@@ -1,11 +1,11 @@
 // `ALTER TABLE t ALTER COLUMN c TO c DEFINITION`, libSQL's extension, which drizzle-kit generates.
 // It replaces the column's part of the stored CREATE TABLE. The authorizer and the writer compute
 // the new text here, and store it themselves.
-import { definitionsOf, generatedColumnsOf } from '#sql/generated-columns.ts';
-import { foldCase, quoteString } from '#sql/names.ts';
-import { tableConstraints } from '#sql/schema-rules.ts';
-import type { ParsedStatement } from '#sql/statement-text.ts';
-import { keywordOf, nameOf, type Token, tokensOf } from '#sql/tokenizer.ts';
+import { definitionsOf, generatedColumnsOf } from '#db/sql/generated-columns.ts';
+import { foldCase, quoteString } from '#db/sql/names.ts';
+import { tableConstraints } from '#db/sql/schema-rules.ts';
+import type { ParsedStatement } from '#db/sql/statement-text.ts';
+import { keywordOf, nameOf, type Token, tokensOf } from '#db/sql/tokenizer.ts';
 import { noBindings, openEngine, type SqlValue, StatementError } from './connection.ts';
 import { type SchemaObject, tablesAmong } from './schema-objects.ts';
 

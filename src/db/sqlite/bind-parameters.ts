@@ -1,7 +1,8 @@
 // Binds request parameters by the rules of rqlite's driver: too few values are an error, extra
 // values and unknown names are ignored, and a parameter without a matching name is NULL.
+
+import type { ParsedStatement } from '#db/sql/statement-text.ts';
 import type { Statement, Value } from '#protocol/command.ts';
-import type { ParsedStatement } from '#sql/statement-text.ts';
 import { type Bindings, noBindings, type SqlValue } from './connection.ts';
 
 /** The bindings, or the message of the statement's error. */

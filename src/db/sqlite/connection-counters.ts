@@ -1,7 +1,7 @@
 // The counters behind last_insert_rowid() and changes(). Only a write can set them, and setting
 // changes() to N takes a write of N rows, at about 0.3 microseconds each.
-import type { ParsedStatement } from '#sql/statement-text.ts';
-import { nameOf } from '#sql/tokenizer.ts';
+import type { ParsedStatement } from '#db/sql/statement-text.ts';
+import { nameOf } from '#db/sql/tokenizer.ts';
 import { type Engine, type EngineStatement, noBindings } from './connection.ts';
 import { runInternal } from './machine-errors.ts';
 import type { SchemaObject } from './schema-objects.ts';

@@ -1,9 +1,9 @@
 // Wraps better-sqlite3 in the `Engine` interface that all other database code uses. Nothing is
 // checked here: SQL from users must pass the authorizer first.
 import Database from 'better-sqlite3';
-import { isConfined } from '#confinement/plan.ts';
+import { isConfined } from '#base/confinement/plan.ts';
+import { invariant } from '#base/invariant.ts';
 import { extendConnection } from '#db/extensions/extend-connection.ts';
-import { invariant } from '#invariant.ts';
 
 /** An SQL value. Integers are returned as `bigint` only in exact mode. */
 export type SqlValue = null | number | bigint | string | Uint8Array;

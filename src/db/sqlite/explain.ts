@@ -1,5 +1,5 @@
 // Reads a statement's bytecode with EXPLAIN and finds its subprograms.
-import type { ParsedStatement } from '#sql/statement-text.ts';
+import type { ParsedStatement } from '#db/sql/statement-text.ts';
 import { nullBindings } from './bind-parameters.ts';
 import type { Engine } from './connection.ts';
 

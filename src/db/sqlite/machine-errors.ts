@@ -1,7 +1,7 @@
 // Separates errors of the local machine from statement errors, by extended result code. A machine
 // error must never become a command's result, because other replicas would not see it.
-import { CodedError } from '#errors.ts';
-import { isDiskFull } from '#io/file-system.ts';
+import { CodedError } from '#base/errors.ts';
+import { isDiskFull } from '#base/io/file-system.ts';
 import { type SqlError, sqlErrorFrom } from './connection.ts';
 import { damageAdvice, indicatesCorruption } from './damage.ts';
 

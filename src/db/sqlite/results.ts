@@ -1,7 +1,7 @@
 // Encodes statement results as JSON, with the same keys, order and omissions as rqlite.
 
 import { isUtf8 } from 'node:buffer';
-import { rowBytesMax } from '#limits.ts';
+import { rowBytesMax } from '#base/limits.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import type { EngineColumn, SqlValue } from './connection.ts';
 import { hranaError, hranaHead, hranaTail, hranaValue } from './hrana-results.ts';

@@ -1,8 +1,8 @@
 // Lists schema objects from sqlite_schema. `PRAGMA table_list` is avoided because it prepares every
 // view, which can take arbitrarily long.
-import { foldCase, rowidNames } from '#sql/names.ts';
-import { keywordOf, tokensOf } from '#sql/tokenizer.ts';
-import { parseVirtualTable, type VirtualTable } from '#sql/virtual-tables.ts';
+import { foldCase, rowidNames } from '#db/sql/names.ts';
+import { keywordOf, tokensOf } from '#db/sql/tokenizer.ts';
+import { parseVirtualTable, type VirtualTable } from '#db/sql/virtual-tables.ts';
 import { type Engine, noBindings } from './connection.ts';
 
 /** A row of sqlite_schema. */

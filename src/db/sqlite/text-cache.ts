@@ -1,8 +1,8 @@
 // Caches parsed texts and their prepared statements. Its contents differ between nodes, so no
 // result may depend on them.
 import { LRUCache } from 'lru-cache';
-import { invariant } from '#invariant.ts';
-import { type ParsedStatement, parseText, type StatementText } from '#sql/statement-text.ts';
+import { invariant } from '#base/invariant.ts';
+import { type ParsedStatement, parseText, type StatementText } from '#db/sql/statement-text.ts';
 import { type Engine, type EngineStatement, StatementError } from './connection.ts';
 import { statementCallsCounters, statementSeesCounters } from './connection-counters.ts';
 import { type ResultShape, shapeOf } from './results.ts';

@@ -1,8 +1,8 @@
 // Checkpoints the WAL on a separate connection while the writer continues. Under steady writes this
 // never finishes the WAL, but it leaves little for the writer's own checkpoint.
 
+import type { FileSystem, OpenFile } from '#base/io/file-system.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
-import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { applySettings } from './connection-settings.ts';
 import { type DatabasePaths, syncFile } from './database-files.ts';
 import { busyTimeoutMs } from './write-ahead-log.ts';

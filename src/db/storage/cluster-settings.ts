@@ -1,7 +1,7 @@
 // Settings that are replicated because the effect of a write depends on them. The cluster's first
 // entry holds them and every database records them. A node configured differently does not start.
 
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import {
   ClusterRecordSchema,
   ClusterSettingsSchema,

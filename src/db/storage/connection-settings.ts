@@ -1,7 +1,7 @@
 // Connection pragmas. Each is read back, because SQLite silently ignores unknown ones.
 
+import { CodedError } from '#base/errors.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
-import { CodedError } from '#errors.ts';
 import type { ClusterSettings } from './cluster-settings.ts';
 import { journalSizeLimitBytes } from './write-ahead-log.ts';
 

@@ -3,8 +3,8 @@
 // does not load better-sqlite3.
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import { CodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
+import { CodedError } from '#base/errors.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
 import { ensureDirectory, ensureFile } from './database-files.ts';
 
 /** A held lock. */

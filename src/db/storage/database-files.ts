@@ -2,11 +2,11 @@
 // permissions, the CURRENT pointer, sizes and syncs.
 
 import { dirname, join } from 'node:path';
+import { CodedError } from '#base/errors.ts';
+import { type FileSystem, readStart } from '#base/io/file-system.ts';
+import { requirePrivate } from '#base/io/private-path.ts';
+import { type FileEffects, writeFileAtomically } from '#base/io/write-file-atomically.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
-import { CodedError } from '#errors.ts';
-import { type FileSystem, readStart } from '#io/file-system.ts';
-import { requirePrivate } from '#io/private-path.ts';
-import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
 
 /** Paths of a generation. */
 export interface DatabasePaths {

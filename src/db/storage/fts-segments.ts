@@ -2,10 +2,11 @@
 // disk, which every writer would mistake for a local fault. Merging normally prevents this, but
 // deletes with tombstones move single segments between levels, so such indexes are checked after
 // each write.
+
+import { quoteName } from '#db/sql/names.ts';
 import { type Engine, noBindings, type SqlError } from '#db/sqlite/connection.ts';
 import { ignoreStatementError, runInternal } from '#db/sqlite/machine-errors.ts';
 import { tablesOf } from '#db/sqlite/schema-objects.ts';
-import { quoteName } from '#sql/names.ts';
 
 /** Half of SQLite's limit. An index that merges normally has a few dozen segments. */
 const segmentsMax = 1000;

@@ -3,8 +3,7 @@
 // from the Raft log whether to install it.
 
 import { basename, dirname, join } from 'node:path';
-import { rejoinAdvice } from '#db/sqlite/damage.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import {
   clearDirectory,
   type FileSystem,
@@ -15,8 +14,9 @@ import {
   removeDurably,
   removeLeftover,
   systemErrorCode,
-} from '#io/file-system.ts';
-import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
+} from '#base/io/file-system.ts';
+import { type FileEffects, writeFileAtomically } from '#base/io/write-file-atomically.ts';
+import { rejoinAdvice } from '#db/sqlite/damage.ts';
 import {
   ensureDirectory,
   fileBytes,

@@ -1,15 +1,16 @@
 // The applied log position and other metadata. They are stored in the database so that they commit
 // atomically with the data. See docs/internals/formats/database.md.
+
+import { CodedError } from '#base/errors.ts';
+import { invariant } from '#base/invariant.ts';
+import { refuseNewerFormat } from '#base/version.ts';
 import {
   type Engine,
   type EngineStatement,
   noBindings,
   type SqlValue,
 } from '#db/sqlite/connection.ts';
-import { CodedError } from '#errors.ts';
-import { invariant } from '#invariant.ts';
 import { type MaintenanceKind, maintenanceKinds } from '#protocol/maintenance-codec.ts';
-import { refuseNewerFormat } from '#version.ts';
 
 /** Version of the tables below and of the data directory's layout. */
 const formatVersion = 3;

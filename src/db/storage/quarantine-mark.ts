@@ -1,8 +1,8 @@
 // Marks a database that has diverged from the other replicas. The mark is a file in the
 // generation's directory, so installing a snapshot clears it atomically.
 import { dirname, join } from 'node:path';
-import { type FileSystem, readStart } from '#io/file-system.ts';
-import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
+import { type FileSystem, readStart } from '#base/io/file-system.ts';
+import { type FileEffects, writeFileAtomically } from '#base/io/write-file-atomically.ts';
 import { currentDatabaseFiles } from './database-files.ts';
 
 /** In the directory of a generation. */

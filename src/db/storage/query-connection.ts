@@ -1,15 +1,15 @@
 // A hardened read-only connection for users' queries. Its settings and filled ATTACH slots stop the
 // main attacks even if the authorizer fails.
 
+import type { Random } from '#base/io/random.ts';
+import type { ParsedStatement } from '#db/sql/statement-text.ts';
+import { withVisibleSchema } from '#db/sql/visible-schema.ts';
 import {
   type Engine,
   type EngineStatement,
   noBindings,
   openEngine,
 } from '#db/sqlite/connection.ts';
-import type { Random } from '#io/random.ts';
-import type { ParsedStatement } from '#sql/statement-text.ts';
-import { withVisibleSchema } from '#sql/visible-schema.ts';
 import { recordedSettings } from './cluster-settings.ts';
 import {
   applySettings,

@@ -3,9 +3,9 @@
 // connection holds it until it closes.
 
 import { join } from 'node:path';
+import { type FileSystem, removeLeftover, systemErrorCode } from '#base/io/file-system.ts';
+import { DroppedFiles } from '#base/io/large-file.ts';
 import { openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
-import { type FileSystem, removeLeftover, systemErrorCode } from '#io/file-system.ts';
-import { DroppedFiles } from '#io/large-file.ts';
 import { fileBytes, generationsDirectory } from './database-files.ts';
 import { isRetired, retiredBytesMin } from './generations.ts';
 

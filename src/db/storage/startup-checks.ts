@@ -1,7 +1,8 @@
 // Checks that the writer runs before it opens a database, for damage that SQLite would miss. They
 // must precede any connection of this process, because closing a file drops its locks.
+
+import type { FileSystem, OpenFile } from '#base/io/file-system.ts';
 import { machineFault } from '#db/sqlite/machine-errors.ts';
-import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { type DatabasePaths, fileBytes, pageBytesFrom, pageSizeEnd } from './database-files.ts';
 import { WalTail } from './wal-tail.ts';
 

@@ -1,7 +1,7 @@
 // Follows the write-ahead log of a database transaction by transaction. It reads what SQLite has
 // committed and checks every frame as SQLite's own recovery does; it writes nothing and takes no
 // lock.
-import type { OpenFile } from '#io/file-system.ts';
+import type { OpenFile } from '#base/io/file-system.ts';
 
 /** A read position in a WAL. */
 export interface WalPosition {

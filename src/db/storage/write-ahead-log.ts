@@ -2,9 +2,9 @@
 // shrinking it, so it is truncated on restart. Otherwise every later batch would trigger a
 // checkpoint, with three syncs.
 
+import type { FileSystem, OpenFile } from '#base/io/file-system.ts';
 import { type Engine, noBindings, type SqlError } from '#db/sqlite/connection.ts';
 import { machineFault } from '#db/sqlite/machine-errors.ts';
-import type { FileSystem, OpenFile } from '#io/file-system.ts';
 import { fileBytes, syncFile } from './database-files.ts';
 
 const mib = 1024 * 1024;

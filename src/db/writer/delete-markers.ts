@@ -1,8 +1,8 @@
 // Reads the structure record of an FTS5 index, to tell a purge whether `optimize` was enough.
 import { varintAt } from '#db/changes/tree-page.ts';
+import { quoteName } from '#db/sql/names.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
 import { hasSecondFormat, structureId } from '#db/storage/fts-segments.ts';
-import { quoteName } from '#sql/names.ts';
 
 /**
  * Whether an FTS5 index may still hold deleted terms after `optimize`. A delete stores its terms as

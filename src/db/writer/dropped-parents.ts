@@ -1,10 +1,11 @@
 // Notices a table rebuild that forgot to turn foreign keys off. Its DROP TABLE deletes or clears
 // the child rows, and the new table then takes the old name, so that nothing looks wrong.
+
+import { CodedError } from '#base/errors.ts';
+import { foldCase, quoteName } from '#db/sql/names.ts';
+import type { ParsedStatement } from '#db/sql/statement-text.ts';
+import { keywordOf, nameOf } from '#db/sql/tokenizer.ts';
 import type { Engine, SqlError } from '#db/sqlite/connection.ts';
-import { CodedError } from '#errors.ts';
-import { foldCase, quoteName } from '#sql/names.ts';
-import type { ParsedStatement } from '#sql/statement-text.ts';
-import { keywordOf, nameOf } from '#sql/tokenizer.ts';
 
 /** What one transaction has done so far. Names are in lower case. */
 export interface DroppedParents {

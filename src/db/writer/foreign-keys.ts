@@ -1,18 +1,18 @@
 // Foreign keys on a connection that always has a transaction open. SQLite checks deferred keys only
 // at COMMIT, which comes after replication, and ignores PRAGMA foreign_keys inside a transaction.
 
+import { invariant } from '#base/invariant.ts';
 import { SchemaDb } from '#db/authorizer/schema-database.ts';
+import { quoteString } from '#db/sql/names.ts';
+import { isPragmaOn } from '#db/sql/pragmas.ts';
+import type { ParsedStatement } from '#db/sql/statement-text.ts';
+import { keywordOf, nameOf } from '#db/sql/tokenizer.ts';
 import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import { type Engine, type EngineStatement, noBindings } from '#db/sqlite/connection.ts';
 import type { ConnectionCounters } from '#db/sqlite/connection-counters.ts';
 import { explain, type Instruction } from '#db/sqlite/explain.ts';
 import { ignoreStatementError, runInternal } from '#db/sqlite/machine-errors.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
-import { invariant } from '#invariant.ts';
-import { quoteString } from '#sql/names.ts';
-import { isPragmaOn } from '#sql/pragmas.ts';
-import type { ParsedStatement } from '#sql/statement-text.ts';
-import { keywordOf, nameOf } from '#sql/tokenizer.ts';
 import type { SingleStatement } from './parsed-command.ts';
 
 /**

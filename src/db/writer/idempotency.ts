@@ -5,12 +5,12 @@
 // The rows decide what a replica applies, so eviction must depend only on the log: ages are in
 // cluster time, and sizes are estimated from the request, never from its results.
 
-import type { Engine, EngineStatement, SqlValue } from '#db/sqlite/connection.ts';
 import {
   idempotencyKeysPerUserMax,
   idempotencyResultBytesPerUserMax,
   idempotencyRetentionMs,
-} from '#limits.ts';
+} from '#base/limits.ts';
+import type { Engine, EngineStatement, SqlValue } from '#db/sqlite/connection.ts';
 import { type Command, purgeKeyPrefix } from '#protocol/command.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import type { StoredOutcome } from '#protocol/proposal.ts';

@@ -1,7 +1,7 @@
 // An interactive transaction on the leader's writer. Its steps run in one session as they arrive.
 // At the commit, those that did more than read become one command, which followers run at once.
 
-import { payloadBytesMax } from '#limits.ts';
+import { payloadBytesMax } from '#base/limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { type TransactionCommit, transactionCommandOf } from '#protocol/entry-data.ts';

@@ -1,8 +1,9 @@
 // Decides when the foreign keys of one session are checked. The connection cannot switch them or
 // commit within an entry, so the checks that SQLite would make then are made here.
+
+import type { ParsedStatement } from '#db/sql/statement-text.ts';
 import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import type { SqlError } from '#db/sqlite/connection.ts';
-import type { ParsedStatement } from '#sql/statement-text.ts';
 import { type DroppedParents, noDroppedParents, restrictedDropError } from './dropped-parents.ts';
 import type { KeyEnforcement } from './foreign-keys.ts';
 import type { StatementRunner } from './statement-runner.ts';

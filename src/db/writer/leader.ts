@@ -2,15 +2,15 @@
 // each that finishes into a proposal, the data of an entry. Their transaction stays open until Raft
 // has committed them. If Raft does not, `rollback` returns to `idle` from any state.
 
+import { CodedError } from '#base/errors.ts';
+import { invariant, unreachable } from '#base/invariant.ts';
+import type { Clock } from '#base/io/clock.ts';
+import { batchOutcomesBytesMax } from '#base/limits.ts';
 import { forgetPatterns, patternsBuildingMs } from '#db/extensions/regexp.ts';
 import { hasIntactPages } from '#db/snapshot/find-damage.ts';
 import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { CodedError } from '#errors.ts';
-import { invariant, unreachable } from '#invariant.ts';
-import type { Clock } from '#io/clock.ts';
-import { batchOutcomesBytesMax } from '#limits.ts';
 import { type Command, transactionStartIndex } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { commandKindOf } from '#protocol/command-kind.ts';

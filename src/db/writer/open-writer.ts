@@ -2,6 +2,12 @@
 // and raises the epoch. Everything is synchronous and runs in the writer process.
 
 import { basename, dirname } from 'node:path';
+import { CodedError } from '#base/errors.ts';
+import { invariant } from '#base/invariant.ts';
+import type { Clock } from '#base/io/clock.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
+import type { Random } from '#base/io/random.ts';
+import { rowsMax, writerResultBytesMax } from '#base/limits.ts';
 import { disableUnlistedRanks } from '#db/authorizer/extension-rules.ts';
 import { clearChanges } from '#db/changes/change-store.ts';
 import { type CaptureSettings, type OpenCapture, openCapture } from '#db/changes/open-capture.ts';
@@ -53,12 +59,6 @@ import {
   resyncWal,
   WriteAheadLog,
 } from '#db/storage/write-ahead-log.ts';
-import { CodedError } from '#errors.ts';
-import { invariant } from '#invariant.ts';
-import type { Clock } from '#io/clock.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import type { Random } from '#io/random.ts';
-import { rowsMax, writerResultBytesMax } from '#limits.ts';
 import { createIdempotencyTables } from './idempotency.ts';
 import { Leader } from './leader.ts';
 import { Marker } from './marker.ts';

@@ -1,10 +1,10 @@
 // Splits the texts of a command into single SQL statements. A pure function of the command.
 
+import { invariant } from '#base/invariant.ts';
+import type { ParsedStatement } from '#db/sql/statement-text.ts';
+import { RebuildFinder } from '#db/sql/table-rebuilds.ts';
 import type { CachedText, TextCache } from '#db/sqlite/text-cache.ts';
-import { invariant } from '#invariant.ts';
 import type { Command, Statement } from '#protocol/command.ts';
-import type { ParsedStatement } from '#sql/statement-text.ts';
-import { RebuildFinder } from '#sql/table-rebuilds.ts';
 
 /** A request, or one step of an interactive transaction. */
 export interface ParsedCommand extends Pick<Command, 'transaction' | 'changesSchema'> {

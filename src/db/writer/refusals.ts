@@ -1,9 +1,9 @@
 // Why a leader's writer refuses a request. Such a request has no effect and never enters the log.
 
+import type { ErrorCode } from '#base/errors.ts';
+import { payloadBytesMax } from '#base/limits.ts';
 import type { SqlError } from '#db/sqlite/connection.ts';
 import { isMachineError } from '#db/sqlite/machine-errors.ts';
-import type { ErrorCode } from '#errors.ts';
-import { payloadBytesMax } from '#limits.ts';
 import type { RefusedRequest } from './writer.ts';
 
 export const refused = (code: ErrorCode, message: string, hint: string): RefusedRequest => ({

@@ -1,12 +1,12 @@
 // The writer's part of a purge (server/purge): it finds and erases what deleted rows have left.
 
+import { messageOf } from '#base/errors.ts';
 import { ChangeStore, changeStorePath } from '#db/changes/change-store.ts';
 import type { OpenCapture } from '#db/changes/open-capture.ts';
+import { foldCase } from '#db/sql/names.ts';
+import { isInternalName } from '#db/sql/statement-class.ts';
 import { noBindings } from '#db/sqlite/connection.ts';
 import { tablesOf } from '#db/sqlite/schema-objects.ts';
-import { messageOf } from '#errors.ts';
-import { foldCase } from '#sql/names.ts';
-import { isInternalName } from '#sql/statement-class.ts';
 import { mayKeepDeleteMarkers } from './delete-markers.ts';
 import type { StateMachine } from './state-machine.ts';
 import type { Remnants } from './writer.ts';

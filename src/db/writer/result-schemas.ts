@@ -1,9 +1,18 @@
 // The results of the writer, as the node checks them. writer.ts derives their types.
 import * as Type from 'typebox';
+import {
+  bytes,
+  errorCode,
+  fields,
+  flag,
+  kinds,
+  maybe,
+  text,
+  texts,
+} from '#base/json/message-shape.ts';
+import { count, hexDigits } from '#base/json/shapes.ts';
+import { idempotencyRetentionMs } from '#base/limits.ts';
 import { membershipSchema } from '#db/snapshot/snapshot-schemas.ts';
-import { bytes, errorCode, fields, flag, kinds, maybe, text, texts } from '#json/message-shape.ts';
-import { count, hexDigits } from '#json/shapes.ts';
-import { idempotencyRetentionMs } from '#limits.ts';
 import { loadIdBytes } from '#protocol/load-step.ts';
 import { costsSchema, outcomeSchema } from '#protocol/outcome-schema.ts';
 

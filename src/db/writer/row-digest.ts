@@ -8,14 +8,14 @@
 
 import { createHash, type Hash } from 'node:crypto';
 import { rowTriggerPrefix } from '#db/determinism/stored-times.ts';
+import { foldCase, quoteName, quoteString } from '#db/sql/names.ts';
+import { createdKind } from '#db/sql/schema-rules.ts';
+import type { ParsedStatement } from '#db/sql/statement-text.ts';
+import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import { type Engine, noBindings, type SqlValue } from '#db/sqlite/connection.ts';
 import { ignoreStatementError } from '#db/sqlite/machine-errors.ts';
 import { columnsOf, hasRowids, tablesOf } from '#db/sqlite/schema-objects.ts';
-import { foldCase, quoteName, quoteString } from '#sql/names.ts';
-import { createdKind } from '#sql/schema-rules.ts';
-import type { ParsedStatement } from '#sql/statement-text.ts';
-import { keywordOf, nameOf, tokensOf } from '#sql/tokenizer.ts';
 
 type Table = ReturnType<typeof tablesOf>[number];
 type Row = readonly SqlValue[];

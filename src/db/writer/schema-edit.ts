@@ -6,7 +6,14 @@
 //
 // ALTER COLUMN (sqlite/alter-column.ts) is stored in the same way. The authorizer follows it, so
 // it may change more.
+
+import { statementBytesMax } from '#base/limits.ts';
 import { checkTable } from '#db/snapshot/find-damage.ts';
+import { definitionsOf, refuseCommentInGenerated } from '#db/sql/generated-columns.ts';
+import { quoteName } from '#db/sql/names.ts';
+import { closingParenIndex, refuseSchemaText, tableConstraints } from '#db/sql/schema-rules.ts';
+import { type ParsedStatement, parseUserText } from '#db/sql/statement-text.ts';
+import { keywordOf, type Token, tokensOf } from '#db/sql/tokenizer.ts';
 import { alteredTable, type ColumnChange, storeTableSql } from '#db/sqlite/alter-column.ts';
 import {
   type Bindings,
@@ -16,12 +23,6 @@ import {
   StatementError,
 } from '#db/sqlite/connection.ts';
 import { objectsOf, tablesOf } from '#db/sqlite/schema-objects.ts';
-import { statementBytesMax } from '#limits.ts';
-import { definitionsOf, refuseCommentInGenerated } from '#sql/generated-columns.ts';
-import { quoteName } from '#sql/names.ts';
-import { closingParenIndex, refuseSchemaText, tableConstraints } from '#sql/schema-rules.ts';
-import { type ParsedStatement, parseUserText } from '#sql/statement-text.ts';
-import { keywordOf, type Token, tokensOf } from '#sql/tokenizer.ts';
 
 /**
  * Applies an edit whose form `classify` has checked. Returns the number of rows that it matched.

@@ -1,7 +1,7 @@
 // What the authorizer must replay on the committed schema to see that of an open transaction.
 // While this is empty, the transaction's statements are authorized from the cache.
-import { quoteName } from '#sql/names.ts';
-import type { ParsedStatement } from '#sql/statement-text.ts';
+import { quoteName } from '#db/sql/names.ts';
+import type { ParsedStatement } from '#db/sql/statement-text.ts';
 
 /** A savepoint of the user, and the `length` that the prefix had when it was set. */
 interface Savepoint {

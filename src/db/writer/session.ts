@@ -2,20 +2,20 @@
 // The user's BEGIN and savepoints become the writer's savepoints, COMMIT probes the deferred
 // foreign keys, and pragmas are reset at the end. Leader and followers run the same code.
 
+import { isPragmaOn } from '#db/sql/pragmas.ts';
+import {
+  affectsAuthorization,
+  mayChangeNothing,
+  type ParsedStatement,
+  touchesSchema,
+} from '#db/sql/statement-text.ts';
+import { keywordOf, nameOf } from '#db/sql/tokenizer.ts';
 import type { SqlError } from '#db/sqlite/connection.ts';
 import { formatErrorResult, formatWriteResult, truncateMessage } from '#db/sqlite/results.ts';
 import { OutcomeChain } from '#db/storage/outcome-chain.ts';
 import type { Command } from '#protocol/command.ts';
 import type { RecordedFailure } from '#protocol/proposal.ts';
 import { addFailure, type CostMeter, type StatementCost } from '#protocol/statement-cost.ts';
-import { isPragmaOn } from '#sql/pragmas.ts';
-import {
-  affectsAuthorization,
-  mayChangeNothing,
-  type ParsedStatement,
-  touchesSchema,
-} from '#sql/statement-text.ts';
-import { keywordOf, nameOf } from '#sql/tokenizer.ts';
 import { noDroppedParents } from './dropped-parents.ts';
 import type { KeyEnforcement } from './foreign-keys.ts';
 import type { RequestStatus } from './idempotency.ts';

@@ -7,10 +7,15 @@
 // engine is another one and gets another outcome or other rows, it undoes the entry and stops
 // before it. If the entry has no digest of its rows, the database becomes unverified.
 
+import { CodedError } from '#base/errors.ts';
+import { invariant, unreachable } from '#base/invariant.ts';
+import type { FileEffects } from '#base/io/write-file-atomically.ts';
+import { batchOutcomesBytesMax } from '#base/limits.ts';
 import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { haveSameArithmetic, haveSameBuild } from '#db/determinism/engine-fingerprint.ts';
 import { buildLoadedGeneration, loadGenerationName } from '#db/load/build-generation.ts';
 import { DigestMismatch, type LoadEnd, LoadStore } from '#db/load/load-store.ts';
+import { touchesSchema } from '#db/sql/statement-text.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
 import { MachineError, machineFault, withMachineErrors } from '#db/sqlite/machine-errors.ts';
 import type { ResultLimits } from '#db/sqlite/results.ts';
@@ -29,10 +34,6 @@ import {
   updateUnverifiedIndex,
   type VerificationChange,
 } from '#db/storage/verification.ts';
-import { CodedError } from '#errors.ts';
-import { invariant, unreachable } from '#invariant.ts';
-import type { FileEffects } from '#io/write-file-atomically.ts';
-import { batchOutcomesBytesMax } from '#limits.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { commandKindOf, executedFirst } from '#protocol/command-kind.ts';
@@ -42,7 +43,6 @@ import { decodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { type Outcome, outcomeBytesOf } from '#protocol/outcome.ts';
 import { decodeProposal, type Execution, type Proposal } from '#protocol/proposal.ts';
 import { malformedMessage, noBytes } from '#protocol/protobuf.ts';
-import { touchesSchema } from '#sql/statement-text.ts';
 import { enforcementAtFirstWrite, type KeyEnforcement, nextEnforcement } from './foreign-keys.ts';
 import { IdempotencyStore, storedOutcomeOf } from './idempotency.ts';
 import { type ParsedCommand, parseCommand } from './parsed-command.ts';

@@ -1,6 +1,7 @@
 // Runs single statements on the writer's connection, and keeps its caches and check triggers
 // consistent with the schema. The caller opens the transaction and decides what an error undoes.
 
+import { operatorExtensions } from '#base/io/extension-list.ts';
 import { AddedObjects } from '#db/authorizer/added-objects.ts';
 import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import {
@@ -14,6 +15,10 @@ import {
   withRowidCheck,
 } from '#db/determinism/rowid-space.ts';
 import { dropColumnTriggers, storesTime } from '#db/determinism/stored-times.ts';
+import { createdKind, isPlainCreate } from '#db/sql/schema-rules.ts';
+import { isSchemaEdit } from '#db/sql/statement-class.ts';
+import { mayChangeNothing, type ParsedStatement, touchesSchema } from '#db/sql/statement-text.ts';
+import { withVisibleSchema } from '#db/sql/visible-schema.ts';
 import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import { bindParameters } from '#db/sqlite/bind-parameters.ts';
 import type {
@@ -47,13 +52,8 @@ import {
 import { deletePrivateStatistics } from '#db/sqlite/schema-objects.ts';
 import { type CachedStatement, TextCache } from '#db/sqlite/text-cache.ts';
 import { prepareSegmentChecks } from '#db/storage/fts-segments.ts';
-import { operatorExtensions } from '#io/extension-list.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { CostMeter } from '#protocol/statement-cost.ts';
-import { createdKind, isPlainCreate } from '#sql/schema-rules.ts';
-import { isSchemaEdit } from '#sql/statement-class.ts';
-import { mayChangeNothing, type ParsedStatement, touchesSchema } from '#sql/statement-text.ts';
-import { withVisibleSchema } from '#sql/visible-schema.ts';
 import { type DroppedParents, droppedParentsAfter, findRebuildError } from './dropped-parents.ts';
 import { ForeignKeys } from './foreign-keys.ts';
 import type { ParsedCommand, SingleStatement } from './parsed-command.ts';

@@ -2,6 +2,9 @@
 // complete file. All rowids are preserved, so a replica without the disk space can skip the vacuum.
 
 import { dirname } from 'node:path';
+import { CodedError } from '#base/errors.ts';
+import { isDiskFull } from '#base/io/file-system.ts';
+import type { FileEffects } from '#base/io/write-file-atomically.ts';
 import { compactReplica } from '#db/backup/compact-copy.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
@@ -9,9 +12,6 @@ import { type DatabasePaths, fileBytes, reusableBytesOf } from '#db/storage/data
 import { buildGeneration } from '#db/storage/generations.ts';
 import { maintenanceKey, type Position, PositionStore } from '#db/storage/position.ts';
 import { readQuarantine, writeQuarantine } from '#db/storage/quarantine-mark.ts';
-import { CodedError } from '#errors.ts';
-import { isDiskFull } from '#io/file-system.ts';
-import type { FileEffects } from '#io/write-file-atomically.ts';
 
 /** A vacuum that frees more than it needs has to leave only this share of the usual space. */
 const shrinkingShare = 1 / 3;

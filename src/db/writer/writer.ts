@@ -4,8 +4,8 @@
 // that it returns, and calls `commit` once Raft has committed all of them, or else `rollback`. An
 // interactive transaction replaces `execute` with `beginHeld`, `stepHeld` and `finishHeld`.
 
+import type { Message } from '#base/json/message-shape.ts';
 import type { CaptureMetrics } from '#db/changes/open-capture.ts';
-import type { Message } from '#json/message-shape.ts';
 import type { Findings, TransactionCommit, TransactionStart } from '#protocol/entry-data.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import type { Proposal } from '#protocol/proposal.ts';

@@ -4,6 +4,7 @@
 
 import websocket, { type WebSocket } from '@fastify/websocket';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
+import { requestTimeoutMs } from '#base/limits.ts';
 import {
   bodyBytesPerSecondMin,
   connectionCheckMs,
@@ -20,7 +21,6 @@ import {
 import { Charge, noMemoryError } from '#http/memory-account.ts';
 import { readingTimeMs, recordCompletion } from '#http/plugins/responses.ts';
 import { nextSlice } from '#http/time-slices.ts';
-import { requestTimeoutMs } from '#limits.ts';
 import type { FrameBoundaries } from './frame-boundaries.ts';
 import { FrameFeed } from './frame-feed.ts';
 

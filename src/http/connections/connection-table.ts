@@ -6,10 +6,10 @@
 // even when it shares an address with real users.
 
 import type { Socket } from 'node:net';
-import { type AuthReload, isLoginRevoked } from '#auth/auth-file.ts';
-import type { Login } from '#auth/principal.ts';
-import { sourceOf } from '#io/addresses.ts';
-import { RoundRobin } from '#io/round-robin.ts';
+import { sourceOf } from '#base/io/addresses.ts';
+import { RoundRobin } from '#base/io/round-robin.ts';
+import { type AuthReload, isLoginRevoked } from '#security/auth/auth-file.ts';
+import type { Login } from '#security/auth/principal.ts';
 
 /** Distinct credentials remembered for one connection, which a proxy may share among clients. */
 const loginsPerConnectionMax = 256;

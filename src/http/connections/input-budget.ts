@@ -7,10 +7,10 @@
 // Nothing is refused, so an honest client is at worst slowed down.
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
-import { RoundRobin } from '#io/round-robin.ts';
-import type { InputMeter } from '#tls/handshake-checks.ts';
-import { takeInputMeter } from '#tls/secure-context.ts';
-import { holdInput, releaseInput } from '#tls/socket-input.ts';
+import { RoundRobin } from '#base/io/round-robin.ts';
+import type { InputMeter } from '#security/tls/handshake-checks.ts';
+import { takeInputMeter } from '#security/tls/secure-context.ts';
+import { holdInput, releaseInput } from '#security/tls/socket-input.ts';
 
 /** Estimates of the CPU time for each kind of input, in microseconds. */
 export const inputCostUs = {

@@ -6,7 +6,15 @@ import { createServer, type Server, type ServerOptions } from 'node:https';
 import { Server as NetServer, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
-import type { Login } from '#auth/principal.ts';
+import { invariant } from '#base/invariant.ts';
+import {
+  type AddressRange,
+  inRanges,
+  parseAddressRange,
+  sourceOf,
+  unmapped,
+} from '#base/io/addresses.ts';
+import { headerBytesMax, headersMax, headersTimeoutMs, keepAliveTimeoutMs } from '#base/limits.ts';
 import {
   connectionCheckMs,
   idleConnectionMs,
@@ -15,19 +23,11 @@ import {
   socketIdleMsMin,
 } from '#http/limits.ts';
 import { rejectConnection } from '#http/plugins/errors.ts';
-import { invariant } from '#invariant.ts';
-import {
-  type AddressRange,
-  inRanges,
-  parseAddressRange,
-  sourceOf,
-  unmapped,
-} from '#io/addresses.ts';
-import { headerBytesMax, headersMax, headersTimeoutMs, keepAliveTimeoutMs } from '#limits.ts';
-import { containServerErrors, describeContainedError } from '#tls/contain-errors.ts';
-import type { FirstBytes } from '#tls/handshake-lane.ts';
-import { HandshakeQueue } from '#tls/handshake-queue.ts';
-import type { HandshakeFailureCode } from '#tls/secure-context.ts';
+import type { Login } from '#security/auth/principal.ts';
+import { containServerErrors, describeContainedError } from '#security/tls/contain-errors.ts';
+import type { FirstBytes } from '#security/tls/handshake-lane.ts';
+import { HandshakeQueue } from '#security/tls/handshake-queue.ts';
+import type { HandshakeFailureCode } from '#security/tls/secure-context.ts';
 import { chunkJoiningRequest } from './body-chunks.ts';
 import type { Connection, ConnectionTable } from './connection-table.ts';
 import { InputBudgets, inputCostUs } from './input-budget.ts';

@@ -2,10 +2,10 @@
 // Those of a user are charged to the memory account. All others share one budget.
 import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
+import { sourceOf } from '#base/io/addresses.ts';
+import { RoundRobin } from '#base/io/round-robin.ts';
 import { pipelinedBytesMax, pipelinedRequestsMax } from '#http/limits.ts';
 import { Charge, type MemoryAccount } from '#http/memory-account.ts';
-import { sourceOf } from '#io/addresses.ts';
-import { RoundRobin } from '#io/round-robin.ts';
 import type { ConnectionTable } from './connection-table.ts';
 
 /** What the objects of a request and its response count as, and each name or value of a header. */

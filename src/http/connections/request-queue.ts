@@ -8,10 +8,10 @@
 // Connections without a login get only a few requests in each turn, and their addresses take turns.
 // Otherwise hundreds of them could make every turn long, and a new client needs a dozen turns.
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
+import { sourceOf } from '#base/io/addresses.ts';
+import { RoundRobin } from '#base/io/round-robin.ts';
 import type { MemoryAccount } from '#http/memory-account.ts';
 import { nextSlice } from '#http/time-slices.ts';
-import { sourceOf } from '#io/addresses.ts';
-import { RoundRobin } from '#io/round-robin.ts';
 import type { ConnectionTable } from './connection-table.ts';
 import { type InputBudgets, inputCostUs } from './input-budget.ts';
 import { Pipelines } from './pipelines.ts';

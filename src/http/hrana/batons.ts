@@ -11,12 +11,12 @@
 // Batons are not signed, because forging one gains nothing. The counters are integers in the
 // client's own SQL, the pragmas are those that it could have sent, and stored texts are authorized
 // when they run. The leader binds a transaction to its user, and accepts each of its batons once
-// (transactions/baton-tokens.ts).
+// (replication/transactions/baton-tokens.ts).
 import * as Type from 'typebox';
-import { parseMessage } from '#json/schema.ts';
+import { parseMessage } from '#base/json/schema.ts';
+import { pragmaRuleOf } from '#db/sql/pragmas.ts';
 import { isTransactionId } from '#protocol/command.ts';
 import { batonTokenLengthMax, holderOf } from '#protocol/forward.ts';
-import { pragmaRuleOf } from '#sql/pragmas.ts';
 import type { StreamCounters } from './counters.ts';
 
 /** All the state of a stream that has neither a transaction nor stored SQL. */

@@ -2,9 +2,10 @@
 // next. Outside a transaction each statement runs on a fresh connection, where a script would
 // silently store 0 as a row's parent. The stream's values are therefore written into the SQL before
 // it is authorized.
+
+import { tableQueryOf } from '#db/sql/schema-rules.ts';
+import { keywordOf, tokenFrom } from '#db/sql/tokenizer.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
-import { tableQueryOf } from '#sql/schema-rules.ts';
-import { keywordOf, tokenFrom } from '#sql/tokenizer.ts';
 import { Failure } from './messages.ts';
 import type { Output } from './results.ts';
 import {

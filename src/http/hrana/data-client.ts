@@ -2,8 +2,7 @@
 // as to /db/request, and forwards them to the leader.
 
 import type { FastifyRequest } from 'fastify';
-import { libsqlFreshnessMs } from '#auth/user-limits.ts';
-import type { ErrorCode } from '#errors.ts';
+import type { ErrorCode } from '#base/errors.ts';
 import { errorResponseFrom } from '#http/error-response.ts';
 import type { Charge } from '#http/memory-account.ts';
 import { callerOf } from '#http/plugins/auth.ts';
@@ -22,6 +21,7 @@ import { bufferOf } from '#protocol/protobuf.ts';
 import type { Sliced } from '#protocol/sliced.ts';
 import { sqlFailureCodeOf } from '#protocol/statement-cost.ts';
 import { refused, type WriteRefusal } from '#protocol/write-request.ts';
+import { libsqlFreshnessMs } from '#security/auth/user-limits.ts';
 import { Failure } from './messages.ts';
 
 /**

@@ -8,13 +8,13 @@
 // `closesNext` says that the client closes the stream after a request, with no SQL in between. A
 // script can then run as one write, and a pragma at the end of the request would have no effect.
 
+import { unreachable } from '#base/invariant.ts';
+import { andThen } from '#base/io/awaitable.ts';
+import { statementsMax } from '#base/limits.ts';
+import { RebuildFinder } from '#db/sql/table-rebuilds.ts';
 import { responseSliceBytes } from '#http/limits.ts';
-import { unreachable } from '#invariant.ts';
-import { andThen } from '#io/awaitable.ts';
-import { statementsMax } from '#limits.ts';
 import type { Value } from '#protocol/command.ts';
 import { itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
-import { RebuildFinder } from '#sql/table-rebuilds.ts';
 import type { DataClient } from './data-client.ts';
 import {
   type BatchStep,

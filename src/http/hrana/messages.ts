@@ -3,11 +3,11 @@
 // https://github.com/tursodatabase/libsql/blob/main/docs/HRANA_3_SPEC.md
 
 import * as Type from 'typebox';
-import { CodedError, type ErrorCode } from '#errors.ts';
+import { CodedError, type ErrorCode } from '#base/errors.ts';
+import { unreachable } from '#base/invariant.ts';
+import { count, nullable, taggedUnion } from '#base/json/shapes.ts';
+import { headerBytesMax, parametersMax, statementsMax } from '#base/limits.ts';
 import { deferredList, validated } from '#http/plugins/schemas.ts';
-import { unreachable } from '#invariant.ts';
-import { count, nullable, taggedUnion } from '#json/shapes.ts';
-import { headerBytesMax, parametersMax, statementsMax } from '#limits.ts';
 import type { Value } from '#protocol/command.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
 

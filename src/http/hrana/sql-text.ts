@@ -1,12 +1,12 @@
 // What a stream must know about SQL text: where its statements end, and which of them act on the
 // stream instead of the database. This only routes statements. The authorizer still checks each.
 
-import { parametersMax, statementsMax } from '#limits.ts';
+import { parametersMax, statementsMax } from '#base/limits.ts';
+import { isPragmaOn, pragmaRuleOf } from '#db/sql/pragmas.ts';
+import { classify } from '#db/sql/statement-class.ts';
+import { endsStatement } from '#db/sql/statement-text.ts';
+import { keywordOf, type Token, tokenFrom } from '#db/sql/tokenizer.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
-import { isPragmaOn, pragmaRuleOf } from '#sql/pragmas.ts';
-import { classify } from '#sql/statement-class.ts';
-import { endsStatement } from '#sql/statement-text.ts';
-import { keywordOf, type Token, tokenFrom } from '#sql/tokenizer.ts';
 
 /**
  * One statement, classified by what a stream does with it. `savepoint` includes RELEASE and

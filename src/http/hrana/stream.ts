@@ -5,17 +5,18 @@
 //
 // A baton that carries a transaction may have been used before, and only the leader can tell. To
 // ask first would cost a round trip while the writer is held. The stream's calls carry a *claim* to
-// the baton instead, which the leader checks before it runs them (transactions/baton-tokens.ts). No
-// response is sent until it has accepted the claim, or a used baton would appear to be valid.
+// the baton instead, which the leader checks before it runs them
+// (replication/transactions/baton-tokens.ts). No response is sent until it has accepted the claim,
+// or a used baton would appear to be valid.
 
 import { randomUUID } from 'node:crypto';
-import { CodedError, type ErrorCode } from '#errors.ts';
+import { CodedError, type ErrorCode } from '#base/errors.ts';
+import { unreachable } from '#base/invariant.ts';
+import { type Awaitable, andThen } from '#base/io/awaitable.ts';
+import { cryptoRandom } from '#base/io/random.ts';
+import { firstStepBytesMax } from '#base/limits.ts';
 import { isDenial } from '#http/service/caller.ts';
 import { type SqlRequest, TextTable } from '#http/service/data-request.ts';
-import { unreachable } from '#invariant.ts';
-import { type Awaitable, andThen } from '#io/awaitable.ts';
-import { cryptoRandom } from '#io/random.ts';
-import { firstStepBytesMax } from '#limits.ts';
 import type { Sql, Statement, Value } from '#protocol/command.ts';
 import { type BatonClaim, firstBatonToken, holderOf, newRoutedId } from '#protocol/forward.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';

@@ -2,7 +2,7 @@
 // what a route declares in its `config`: permissions, errors and a body that it parses itself.
 import swagger, { type SwaggerTransform, type SwaggerTransformObject } from '@fastify/swagger';
 import type { FastifyInstance } from 'fastify';
-import { errorDescriptions } from '#errors.ts';
+import { errorDescriptions } from '#base/errors.ts';
 import { isBodyless } from '#http/plugins/bodies.ts';
 import { errorsByStatus } from './route-errors.ts';
 import { type Content, errorBody } from './schemas.ts';

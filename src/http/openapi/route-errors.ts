@@ -1,6 +1,6 @@
 // The error codes that each route can return. The tests check every response against them.
 import type { FastifyContextConfig } from 'fastify';
-import type { ErrorCode } from '#errors.ts';
+import type { ErrorCode } from '#base/errors.ts';
 import { statusOf } from '#http/error-response.ts';
 import { isBodyless } from '#http/plugins/bodies.ts';
 

@@ -1,7 +1,7 @@
 // Schemas that several routes share. The HTTP tests validate every response against its schema, so
 // an undocumented key fails a test, also in a body that a handler renders itself.
 import * as Type from 'typebox';
-import { closedObject } from '#json/shapes.ts';
+import { closedObject } from '#base/json/shapes.ts';
 
 /** A body that has a schema for each of its media types. */
 export interface Content {

@@ -2,12 +2,12 @@
 // not audited here: the Raft log holds each of them with its user, credential and address.
 
 import type { FastifyRequest } from 'fastify';
-import { type AuditEvent, EventAggregator } from '#audit/audit-event.ts';
-import { credentialIdOf, isAudited, type Login } from '#auth/principal.ts';
-import { CodedError, type ErrorCode } from '#errors.ts';
+import { CodedError, type ErrorCode } from '#base/errors.ts';
+import { sourceOf } from '#base/io/addresses.ts';
+import type { Awaitable } from '#base/io/awaitable.ts';
 import type { Connection } from '#http/connections/connection-table.ts';
-import { sourceOf } from '#io/addresses.ts';
-import type { Awaitable } from '#io/awaitable.ts';
+import { type AuditEvent, EventAggregator } from '#security/audit/audit-event.ts';
+import { credentialIdOf, isAudited, type Login } from '#security/auth/principal.ts';
 
 export interface AuditOptions {
   /** Resolves to whether the event is durable. Never rejects. */

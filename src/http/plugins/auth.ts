@@ -1,15 +1,15 @@
 // Authenticates every request and checks the permissions that its route declares. This happens
-// before the body is read. src/auth decides whether credentials are valid.
+// before the body is read. src/security/auth decides whether credentials are valid.
 
 import type { FastifyRequest } from 'fastify';
-import type { Auth } from '#auth/auth.ts';
-import { parseBearerToken } from '#auth/credentials.ts';
-import { type Login, loginOf, type Principal } from '#auth/principal.ts';
-import type { ErrorCode } from '#errors.ts';
+import type { ErrorCode } from '#base/errors.ts';
+import { invariant } from '#base/invariant.ts';
+import { type Awaitable, andThen } from '#base/io/awaitable.ts';
 import { type ErrorResponse, errorResponse } from '#http/error-response.ts';
 import { type Caller, checkAccess } from '#http/service/caller.ts';
-import { invariant } from '#invariant.ts';
-import { type Awaitable, andThen } from '#io/awaitable.ts';
+import type { Auth } from '#security/auth/auth.ts';
+import { parseBearerToken } from '#security/auth/credentials.ts';
+import { type Login, loginOf, type Principal } from '#security/auth/principal.ts';
 import { loggedPath } from './audit.ts';
 import { HttpError } from './errors.ts';
 

@@ -4,9 +4,9 @@
 import { isAscii } from 'node:buffer';
 import type { IncomingMessage } from 'node:http';
 import type { FastifyContentTypeParser, FastifyInstance, FastifyRequest } from 'fastify';
-import { type AuthReload, endsWork } from '#auth/auth-file.ts';
-import { credentialIdOf, type Login } from '#auth/principal.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
+import type { Awaitable } from '#base/io/awaitable.ts';
+import { requestTimeoutMs } from '#base/limits.ts';
 import {
   bodyBytesPerSecondMin,
   connectionCheckMs,
@@ -16,8 +16,8 @@ import {
   unreadRefillBytesPerMs,
 } from '#http/limits.ts';
 import { type Charge, noMemoryError } from '#http/memory-account.ts';
-import type { Awaitable } from '#io/awaitable.ts';
-import { requestTimeoutMs } from '#limits.ts';
+import { type AuthReload, endsWork } from '#security/auth/auth-file.ts';
+import { credentialIdOf, type Login } from '#security/auth/principal.ts';
 import { rejectSlowRequest } from './errors.ts';
 
 const empty = Buffer.alloc(0);

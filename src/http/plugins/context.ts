@@ -2,8 +2,8 @@
 // route declares, and the state of one request.
 
 import type { FastifyContextConfig, FastifyRequest } from 'fastify';
-import type { Login, Permission } from '#auth/principal.ts';
-import type { ErrorCode } from '#errors.ts';
+import type { ErrorCode } from '#base/errors.ts';
+import { invariant } from '#base/invariant.ts';
 import type { Backend } from '#http/backend.ts';
 import type { ClientCertificates } from '#http/client-certificates.ts';
 import type { Connection, ConnectionTable } from '#http/connections/connection-table.ts';
@@ -16,8 +16,8 @@ import type { WriteQueue } from '#http/queue/write-queue.ts';
 import type { ChangeStreams } from '#http/service/change-streams.ts';
 import type { DataService } from '#http/service/data-service.ts';
 import type { ReadAudit } from '#http/service/read-audit.ts';
-import { invariant } from '#invariant.ts';
-import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
+import type { Login, Permission } from '#security/auth/principal.ts';
+import type { CertificateExpiry } from '#security/tls/certificate-expiry.ts';
 import type { RequestAudit } from './audit.ts';
 import type { RequestBodies } from './bodies.ts';
 

@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifyInstance, FastifyReply } from 'fastify';
+import { headerBytesMax, headersMax } from '#base/limits.ts';
 import {
   type ErrorResponse,
   errorResponse,
@@ -11,7 +12,6 @@ import {
   renderErrorBody,
 } from '#http/error-response.ts';
 import { jsonType } from '#http/go-json.ts';
-import { headerBytesMax, headersMax } from '#limits.ts';
 import { apiSecurityHeaders } from './security-headers.ts';
 
 /** An error that carries its exact response, for cases that a CodedError cannot express. */

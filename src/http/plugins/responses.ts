@@ -3,7 +3,7 @@
 import type { ServerResponse } from 'node:http';
 import { PassThrough, Readable } from 'node:stream';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import type { ByteSource } from '#http/backend.ts';
 import { jsonType, prettyJson } from '#http/go-json.ts';
 import {

@@ -6,7 +6,11 @@ import { Ajv, type ErrorObject, type ValidateFunction } from 'ajv';
 import buildSerializer from 'fast-json-stringify';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { type Static, type TSchema, type TUnsafe, Unsafe } from 'typebox';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
+import { type Awaitable, andThen, callBack } from '#base/io/awaitable.ts';
+import { ajvOptions, explainMismatch } from '#base/json/schema.ts';
+import { checkStrictJson } from '#base/json/strict-json.ts';
+import { jsonDepthMax } from '#base/limits.ts';
 import {
   explainQueryMismatch,
   parametersFrom,
@@ -17,10 +21,6 @@ import {
 } from '#http/query-parameters.ts';
 import { JsonLimitError, jsonPieceLength, parseJsonSliced } from '#http/sliced-json.ts';
 import { inSlices } from '#http/time-slices.ts';
-import { type Awaitable, andThen, callBack } from '#io/awaitable.ts';
-import { ajvOptions, explainMismatch } from '#json/schema.ts';
-import { checkStrictJson } from '#json/strict-json.ts';
-import { jsonDepthMax } from '#limits.ts';
 import type { Sliced } from '#protocol/sliced.ts';
 import { bodyOf } from './bodies.ts';
 

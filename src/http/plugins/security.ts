@@ -1,7 +1,7 @@
 // Protections that do not depend on the user: unambiguous requests, the Host check, CORS and the
 // defence against cross-site request forgery.
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 
 /** Whether a name belongs to this server. It is given in lower case, without port or brackets. */
 export type KnownHosts = (host: string) => boolean;

@@ -1,6 +1,6 @@
 // Interprets the reply to a batch of queued writes and decides whether to retry it.
 
-import type { Applied, ErrorCode } from '#errors.ts';
+import type { Applied, ErrorCode } from '#base/errors.ts';
 import { errorResponseFrom } from '#http/error-response.ts';
 import { queueRetryMsMax, queueUnknownOutcomeMsMax } from '#http/limits.ts';
 import type { DataResult } from '#http/service/data-request.ts';

@@ -1,11 +1,12 @@
 // Queued writes, and how those of one user are merged into a single data request.
-import { credentialIdOf } from '#auth/principal.ts';
-import type { Applied, ErrorCode } from '#errors.ts';
+
+import type { Applied, ErrorCode } from '#base/errors.ts';
+import { invariant } from '#base/invariant.ts';
+import { statementsMax } from '#base/limits.ts';
 import type { Caller } from '#http/service/caller.ts';
 import { type SqlRequest, TextTable } from '#http/service/data-request.ts';
-import { invariant } from '#invariant.ts';
-import { statementsMax } from '#limits.ts';
 import type { Sql } from '#protocol/command.ts';
+import { credentialIdOf } from '#security/auth/principal.ts';
 
 /** Why a queued write failed, wholly or in part. */
 export interface QueueFault {

@@ -2,8 +2,9 @@
 // order for each address. A failure is recorded by sequence number and does not stop the queue. As
 // in rqlite, the queue is in memory only and is lost if the process dies.
 
+import { CodedError } from '#base/errors.ts';
+import { withTimeout } from '#base/io/timers.ts';
 import type { QueueSettings } from '#config/settings.ts';
-import { CodedError } from '#errors.ts';
 import {
   queueBatchBytesMax,
   queueBytesMax,
@@ -15,7 +16,6 @@ import {
 } from '#http/limits.ts';
 import type { DataService } from '#http/service/data-service.ts';
 import { inSlices } from '#http/time-slices.ts';
-import { withTimeout } from '#io/timers.ts';
 import {
   type BatchOutcome,
   BatchRetryState,

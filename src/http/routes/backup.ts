@@ -2,7 +2,7 @@
 // with the leader, so a follower's backup is as recent as the leader's.
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import { redirected, textOf } from '#http/openapi/schemas.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import { sendStream } from '#http/plugins/responses.ts';

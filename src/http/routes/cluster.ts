@@ -3,14 +3,14 @@
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import * as Type from 'typebox';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
+import { clusterOverviewBody } from '#base/json/cluster-overview.ts';
+import { closedObject, count, nullable } from '#base/json/shapes.ts';
+import { formatGoDuration } from '#base/text/duration.ts';
 import { jsonType } from '#http/go-json.ts';
 import { empty, redirected } from '#http/openapi/schemas.ts';
 import { querySchema } from '#http/query-parameters.ts';
-import { clusterOverviewBody } from '#json/cluster-overview.ts';
-import { closedObject, count, nullable } from '#json/shapes.ts';
 import type { ClusterNode } from '#protocol/backend.ts';
-import { formatGoDuration } from '#text/duration.ts';
 import {
   noLeaderError,
   redirectTo,

@@ -5,7 +5,7 @@ import { hash } from 'node:crypto';
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { LRUCache } from 'lru-cache';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import { hranaSocketConfig, hranaSocketHandler } from '#http/hrana/socket-session.ts';
 import { empty, textOf } from '#http/openapi/schemas.ts';
 import { securityHeadersFor } from '#http/plugins/security-headers.ts';

@@ -3,6 +3,8 @@
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import * as Type from 'typebox';
+import { andThen } from '#base/io/awaitable.ts';
+import { closedObject } from '#base/json/shapes.ts';
 import { goJsonString } from '#http/go-json.ts';
 import { dataErrors, writeErrors } from '#http/openapi/route-errors.ts';
 import {
@@ -17,8 +19,6 @@ import { type BodyFault, statementsFromText } from '#http/parse-request.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import { querySchema, readParameters, resultParameters } from '#http/query-parameters.ts';
 import { inSlices } from '#http/time-slices.ts';
-import { andThen } from '#io/awaitable.ts';
-import { closedObject } from '#json/shapes.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
 import type { Sql } from '#protocol/command.ts';
 import { itemsOfText, mapSliced } from '#protocol/sliced.ts';

@@ -2,10 +2,10 @@
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import type { FastifyReply } from 'fastify';
 import * as Type from 'typebox';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
+import { closedObject, count } from '#base/json/shapes.ts';
 import { empty } from '#http/openapi/schemas.ts';
 import { querySchema } from '#http/query-parameters.ts';
-import { closedObject, count } from '#json/shapes.ts';
 import { refusalError, sendJson, toJson } from './replies.ts';
 
 const reaped = closedObject(

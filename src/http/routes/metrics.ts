@@ -1,11 +1,16 @@
 // GET /metrics: the metrics of this node and all its API servers, for Prometheus.
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
+import {
+  expositionType,
+  formatMetrics,
+  type Sample,
+  sumSamples,
+} from '#base/telemetry/exposition.ts';
+import { families } from '#base/telemetry/families.ts';
 import type { NodeMetrics, NodeView } from '#http/backend.ts';
 import { leaderSilentMs } from '#http/backend.ts';
 import { textOf } from '#http/openapi/schemas.ts';
-import { expositionType, formatMetrics, type Sample, sumSamples } from '#telemetry/exposition.ts';
-import { families } from '#telemetry/families.ts';
-import { expirySamples } from '#tls/certificate-expiry.ts';
+import { expirySamples } from '#security/tls/certificate-expiry.ts';
 
 export const metricsRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({

@@ -1,10 +1,10 @@
 // Lists and cancels the requests that are running on this node, or on any member.
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import * as Type from 'typebox';
+import { queryStates } from '#base/json/cluster-overview.ts';
+import { closedObject, count } from '#base/json/shapes.ts';
 import { empty } from '#http/openapi/schemas.ts';
 import { querySchema } from '#http/query-parameters.ts';
-import { queryStates } from '#json/cluster-overview.ts';
-import { closedObject, count } from '#json/shapes.ts';
 import { forwardKinds } from '#protocol/forward.ts';
 import { refusalError, sendDone } from './replies.ts';
 

@@ -1,6 +1,6 @@
 // Responses and waits that several routes share.
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import { jsonType } from '#http/go-json.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 

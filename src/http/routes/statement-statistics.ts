@@ -1,8 +1,8 @@
 // Shows and resets the statement statistics of the whole cluster.
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import * as Type from 'typebox';
+import { statementStatisticsBody } from '#base/json/statement-statistics.ts';
 import { querySchema } from '#http/query-parameters.ts';
-import { statementStatisticsBody } from '#json/statement-statistics.ts';
 
 const roundMs = (ms: number): number => Math.round(ms * 1000) / 1000;
 

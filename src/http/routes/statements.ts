@@ -2,7 +2,8 @@
 // back.
 
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
+import { withTimeout } from '#base/io/timers.ts';
 import {
   type ErrorResponse,
   errorResponse,
@@ -29,7 +30,6 @@ import {
   type SqlRequest,
 } from '#http/service/data-request.ts';
 import { inSlices } from '#http/time-slices.ts';
-import { withTimeout } from '#io/timers.ts';
 import type { Sql } from '#protocol/command.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { bufferOf } from '#protocol/protobuf.ts';

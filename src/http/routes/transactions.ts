@@ -2,11 +2,11 @@
 // forward each step.
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import * as Type from 'typebox';
-import { CodedError, type ErrorCode } from '#errors.ts';
+import { CodedError, type ErrorCode } from '#base/errors.ts';
+import { closedObject, count } from '#base/json/shapes.ts';
 import { dataErrors } from '#http/openapi/route-errors.ts';
 import { idempotencyHeader, redirected, results, statementsBody } from '#http/openapi/schemas.ts';
 import { querySchema, resultParameters } from '#http/query-parameters.ts';
-import { closedObject, count } from '#json/shapes.ts';
 import { isTransactionId } from '#protocol/command.ts';
 import { holderOf } from '#protocol/forward.ts';
 import { idempotencyKeyOf, parseJsonBody, runRequest, runStatements } from './statements.ts';

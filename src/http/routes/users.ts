@@ -1,12 +1,12 @@
 // The current user, and for administrators all users, recent denials and reloading the auth file.
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import * as Type from 'typebox';
-import type { UserEntry } from '#auth/auth-file-schema.ts';
-import { describeSigner, signerFrom } from '#auth/jwt/signer.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
+import { closedObject, count } from '#base/json/shapes.ts';
 import { principalOf } from '#http/plugins/auth.ts';
 import { querySchema } from '#http/query-parameters.ts';
-import { closedObject, count } from '#json/shapes.ts';
+import type { UserEntry } from '#security/auth/auth-file-schema.ts';
+import { describeSigner, signerFrom } from '#security/auth/jwt/signer.ts';
 
 const names = Type.Immutable(Type.Array(Type.String()));
 

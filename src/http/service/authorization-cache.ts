@@ -3,7 +3,6 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { LRUCache } from 'lru-cache';
-import type { Principal } from '#auth/principal.ts';
 import type { NodeView } from '#http/backend.ts';
 import {
   authorizationCacheCharactersMax,
@@ -16,6 +15,7 @@ import type {
   AuthorizationResult,
   AuthorizeReply,
 } from '#protocol/authorization.ts';
+import type { Principal } from '#security/auth/principal.ts';
 
 type Results = LRUCache<string, AuthorizationResult>;
 

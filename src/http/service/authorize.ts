@@ -6,8 +6,10 @@
 // permissions it needs.
 
 import { isDeepStrictEqual } from 'node:util';
-import type { Principal } from '#auth/principal.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
+import { type Awaitable, andThen } from '#base/io/awaitable.ts';
+import { usesDbstat, withReadableTables } from '#db/sql/dbstat.ts';
+import { parameterize } from '#db/sql/parameterize.ts';
 import type { Backend, ReadSnapshot } from '#http/backend.ts';
 import {
   authorizeDeadlineMs,
@@ -15,7 +17,6 @@ import {
   parameterizedCharactersMax,
 } from '#http/limits.ts';
 import { inSlices } from '#http/time-slices.ts';
-import { type Awaitable, andThen } from '#io/awaitable.ts';
 import type {
   AuthorizationOptions,
   AuthorizationResult,
@@ -24,8 +25,7 @@ import type {
 } from '#protocol/authorization.ts';
 import type { Sql, Statement } from '#protocol/command.ts';
 import { itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
-import { usesDbstat, withReadableTables } from '#sql/dbstat.ts';
-import { parameterize } from '#sql/parameterize.ts';
+import type { Principal } from '#security/auth/principal.ts';
 import { AuthorizationCache, dependsOnOrder, type UserResults } from './authorization-cache.ts';
 import { denied, requirePermission } from './caller.ts';
 import { accepted, type SqlRequest, TextTable } from './data-request.ts';

@@ -1,8 +1,9 @@
 // On whose behalf work is done. Rights are never copied from a login: they are looked up at each
 // step, so that work ends with the credential, the address rule or the permission that allowed it.
-import type { Permission, Principal } from '#auth/principal.ts';
-import { CodedError } from '#errors.ts';
+
+import { CodedError } from '#base/errors.ts';
 import type { Charge } from '#http/memory-account.ts';
+import type { Permission, Principal } from '#security/auth/principal.ts';
 
 /** The client's connection. A socket satisfies this interface. */
 export interface ClientConnection {

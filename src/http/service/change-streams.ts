@@ -1,7 +1,8 @@
 // Streams captured changes as server-sent events. A stream polls a reader when this node has
 // applied more entries, and only after the client has read the previous batch.
-import type { Principal } from '#auth/principal.ts';
-import { CodedError } from '#errors.ts';
+
+import { CodedError } from '#base/errors.ts';
+import type { Sample } from '#base/telemetry/exposition.ts';
 import type { Backend, ByteSource } from '#http/backend.ts';
 import {
   changeStreamsMax,
@@ -11,7 +12,7 @@ import {
   changesPollMs,
 } from '#http/limits.ts';
 import type { ChangesPage, ReadEntry } from '#protocol/changes.ts';
-import type { Sample } from '#telemetry/exposition.ts';
+import type { Principal } from '#security/auth/principal.ts';
 import type { Caller } from './caller.ts';
 import { accepted, defaultOptions } from './data-request.ts';
 

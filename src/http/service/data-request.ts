@@ -1,11 +1,12 @@
 // Data requests and their results, independent of the protocol that brought them.
-import type { Permission } from '#auth/principal.ts';
-import { CodedError } from '#errors.ts';
+
+import { CodedError } from '#base/errors.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import type { Sql } from '#protocol/command.ts';
 import type { BatonClaim, Level } from '#protocol/forward.ts';
 import type { LoadStep } from '#protocol/load-step.ts';
 import { renderBits } from '#protocol/outcome.ts';
+import type { Permission } from '#security/auth/principal.ts';
 
 /** Collects distinct texts, in order. */
 export class TextTable {

@@ -10,7 +10,10 @@
 // test/e2e/security/controls.test.ts runs each control against each protocol.
 
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
-import { CodedError, type ErrorCode } from '#errors.ts';
+import { CodedError, type ErrorCode } from '#base/errors.ts';
+import { InvariantError } from '#base/invariant.ts';
+import { type Awaitable, andThen } from '#base/io/awaitable.ts';
+import { transactionTotalMs } from '#base/limits.ts';
 import type { Backend } from '#http/backend.ts';
 import { errorResponseFrom } from '#http/error-response.ts';
 import {
@@ -21,13 +24,10 @@ import {
   schemaAttemptsMin,
   schemaRetryMs,
 } from '#http/limits.ts';
-import { InvariantError } from '#invariant.ts';
-import { type Awaitable, andThen } from '#io/awaitable.ts';
-import { transactionTotalMs } from '#limits.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
 import type { Sql } from '#protocol/command.ts';
 import type { Holder, Level } from '#protocol/forward.ts';
-import { IdleStreams } from '#transactions/idle-streams.ts';
+import { IdleStreams } from '#replication/transactions/idle-streams.ts';
 import type { AuthorizedSql, RequestAuthorizer } from './authorize.ts';
 import { type Caller, isDenial } from './caller.ts';
 import {

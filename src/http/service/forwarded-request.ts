@@ -1,8 +1,8 @@
 // Converts between a data request and the flat message in which it travels between nodes. That has
 // no fields for a load's step or a stream's state, so they are the parameters of an empty
 // statement.
-import { CodedError } from '#errors.ts';
-import { unreachable } from '#invariant.ts';
+import { CodedError } from '#base/errors.ts';
+import { unreachable } from '#base/invariant.ts';
 import type { Sql, Value } from '#protocol/command.ts';
 import { type ForwardRequest, holderOf, type Level } from '#protocol/forward.ts';
 import { decodeLoadStep, encodeLoadStep } from '#protocol/load-step.ts';

@@ -5,15 +5,14 @@
 // request of its own. The steps of a read-only transaction go to their API server in the same way.
 
 import { LRUCache } from 'lru-cache';
-import type { Auth } from '#auth/auth.ts';
-import { CodedError, isErrorCode } from '#errors.ts';
+import { CodedError, isErrorCode } from '#base/errors.ts';
+import { cryptoRandom } from '#base/io/random.ts';
+import { payloadBytesMax, resultIdleMs } from '#base/limits.ts';
 import type { Backend } from '#http/backend.ts';
 import { errorResponseFrom, renderErrorBody } from '#http/error-response.ts';
 import { Charge, type MemoryAccount, noMemoryError } from '#http/memory-account.ts';
 import { blobsMaxOf } from '#http/parse-request.ts';
 import { inSlices } from '#http/time-slices.ts';
-import { cryptoRandom } from '#io/random.ts';
-import { payloadBytesMax, resultIdleMs } from '#limits.ts';
 import {
   decodeForwardHeader,
   decodeForwardRequest,
@@ -27,6 +26,7 @@ import {
 import { type ListLimits, protoPieceBytes } from '#protocol/protobuf.ts';
 import { atOnce } from '#protocol/sliced.ts';
 import { statementLimitsFor } from '#protocol/statement-codec.ts';
+import type { Auth } from '#security/auth/auth.ts';
 import type { Caller } from './caller.ts';
 import {
   accepted,

@@ -2,11 +2,11 @@
 // the text had run on a copy of the database.
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CodedError, type ErrorCode } from '#errors.ts';
+import { CodedError, type ErrorCode } from '#base/errors.ts';
+import { commandStatementsMax } from '#base/limits.ts';
 import { loadRetryMs, loadRetryMsMax, loadStepDeadlineMs } from '#http/limits.ts';
 import { splitJsonElements } from '#http/sliced-json.ts';
 import { inSlices } from '#http/time-slices.ts';
-import { commandStatementsMax } from '#limits.ts';
 import type { WritePlan } from '#protocol/backend.ts';
 import type { Sql, Statement } from '#protocol/command.ts';
 import { scriptError, transientLoadErrors } from '#protocol/load-errors.ts';

@@ -4,10 +4,10 @@
 
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
+import { accountBytesMax, loadBytesPerMsMin, requestTimeoutMs } from '#base/limits.ts';
 import type { Backend } from '#http/backend.ts';
 import { accessCheckMs, loadRetryMs, loadRetryMsMax, loadStepDeadlineMs } from '#http/limits.ts';
-import { accountBytesMax, loadBytesPerMsMin, requestTimeoutMs } from '#limits.ts';
 import type { LoadableFile, LoadJob, PlanOptions } from '#protocol/backend.ts';
 import { transientLoadErrors } from '#protocol/load-errors.ts';
 import {

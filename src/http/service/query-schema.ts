@@ -1,8 +1,8 @@
 // A running data request, as an API server reports it to its node.
 import * as Type from 'typebox';
-import { requestStates } from '#json/cluster-overview.ts';
-import { amount, fields, text } from '#json/message-shape.ts';
-import { count } from '#json/shapes.ts';
+import { requestStates } from '#base/json/cluster-overview.ts';
+import { amount, fields, text } from '#base/json/message-shape.ts';
+import { count } from '#base/json/shapes.ts';
 import { forwardKinds } from '#protocol/forward.ts';
 
 export const runningQuerySchema = fields({

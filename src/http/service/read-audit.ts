@@ -3,10 +3,10 @@
 // A statement is recorded by the API server that authorizes it. Only the authorizer knows which
 // tables it reaches, and whether its "text" is a name, or a value that must be left out.
 
-import { type AuditEvent, EventAggregator } from '#audit/audit-event.ts';
-import { credentialIdOf } from '#auth/principal.ts';
+import { foldCase } from '#db/sql/names.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
-import { foldCase } from '#sql/names.ts';
+import { type AuditEvent, EventAggregator } from '#security/audit/audit-event.ts';
+import { credentialIdOf } from '#security/auth/principal.ts';
 import type { Caller } from './caller.ts';
 import { redactSql, withoutRecordedError } from './running-requests.ts';
 

@@ -1,9 +1,9 @@
 // Read-only transactions. Each is a snapshot in one of this API server's readers, so it neither
 // waits for the writer nor holds it. Its ID names this server, and others forward its steps here.
 import { LRUCache } from 'lru-cache';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
+import { cryptoRandom } from '#base/io/random.ts';
 import type { Backend, ReadSnapshot } from '#http/backend.ts';
-import { cryptoRandom } from '#io/random.ts';
 import { newRoutedId } from '#protocol/forward.ts';
 import { continuedId, type DataResult, isHrana, jsonResult } from './data-request.ts';
 import type { RunningRequest } from './running-requests.ts';

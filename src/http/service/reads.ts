@@ -1,15 +1,15 @@
 // Runs reads on this node, after waiting for whatever their consistency level requires. A result is
 // a series of chunks, usually of one. A reader produces each when the one before it was taken.
 
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
+import { invariant } from '#base/invariant.ts';
+import { type Awaitable, andThen } from '#base/io/awaitable.ts';
 import {
   type Backend,
   type BackendRows,
   leaderSilentMs,
   type ReadSnapshot,
 } from '#http/backend.ts';
-import { invariant } from '#invariant.ts';
-import { type Awaitable, andThen } from '#io/awaitable.ts';
 import type { Level } from '#protocol/forward.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import type { AuthorizedSql } from './authorize.ts';

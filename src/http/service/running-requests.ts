@@ -1,17 +1,17 @@
 // The data requests that run in this API server. They are bounded in size, listed in `/queries`,
 // and stopped by an operator, by the loss of access or when their client has left.
 
-import { Principal } from '#auth/principal.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
+import { Slab } from '#base/io/slab.ts';
+import { payloadBytesMax, resultIdleMs } from '#base/limits.ts';
+import { Histogram } from '#base/telemetry/histogram.ts';
+import { tokensOf } from '#db/sql/tokenizer.ts';
 import type { Backend, RunningQuery } from '#http/backend.ts';
 import { accessCheckMs, listedRequestsMax } from '#http/limits.ts';
 import { noMemoryError } from '#http/memory-account.ts';
-import { Slab } from '#io/slab.ts';
-import { payloadBytesMax, resultIdleMs } from '#limits.ts';
 import type { JobSignal } from '#protocol/backend.ts';
 import { type Holder, holderOf } from '#protocol/forward.ts';
-import { tokensOf } from '#sql/tokenizer.ts';
-import { Histogram } from '#telemetry/histogram.ts';
+import { Principal } from '#security/auth/principal.ts';
 import { type Caller, requireAccess } from './caller.ts';
 import {
   continuedId,

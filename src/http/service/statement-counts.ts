@@ -1,12 +1,12 @@
 // How many statements an API server has seen, and how many of them failed with each code. Both
 // APIs report such failures inside a response with status 200, so no HTTP metric shows them.
-import type { ErrorCode } from '#errors.ts';
+import type { ErrorCode } from '#base/errors.ts';
+import type { Sample } from '#base/telemetry/exposition.ts';
 import {
   type SqlFailureCode,
   type StatementCost,
   sqlFailureCodes,
 } from '#protocol/statement-cost.ts';
-import type { Sample } from '#telemetry/exposition.ts';
 
 /** A fixed set, so that clients cannot create new series. */
 export type FailureCode = SqlFailureCode | ErrorCode;

@@ -1,19 +1,19 @@
 // Adds what readers and the writer have measured to the statement statistics. Only the API server
 // that has a statement executed records it, so a forwarded request counts once.
 import { LRUCache } from 'lru-cache';
-import type { CodedError, ErrorCode } from '#errors.ts';
+import type { CodedError, ErrorCode } from '#base/errors.ts';
+import {
+  otherStatements,
+  StatementStatistics,
+  statementCharactersMax,
+} from '#base/telemetry/statement-statistics.ts';
+import { tokensOf } from '#db/sql/tokenizer.ts';
 import {
   CostMeter,
   furtherTexts,
   measuredTextsMax,
   type StatementCost,
 } from '#protocol/statement-cost.ts';
-import { tokensOf } from '#sql/tokenizer.ts';
-import {
-  otherStatements,
-  StatementStatistics,
-  statementCharactersMax,
-} from '#telemetry/statement-statistics.ts';
 import type { AuthorizedSql } from './authorize.ts';
 import type { DataRequest, RequestOptions } from './data-request.ts';
 import { redactSql, shownCharactersMax, withoutRecordedError } from './running-requests.ts';

@@ -1,15 +1,19 @@
 // The API server's part of an interactive transaction, on the leader. Statements are authorized
 // against the schema as the transaction has changed it, then run by the node that holds it.
 
-import { credentialIdOf } from '#auth/principal.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
+import { InvariantError, invariant } from '#base/invariant.ts';
 import type { Backend } from '#http/backend.ts';
 import { proposeDeadlineMs } from '#http/limits.ts';
 import { noMemoryError } from '#http/memory-account.ts';
-import { InvariantError, invariant } from '#invariant.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { stepInProgress } from '#protocol/write-request.ts';
-import type { RanReply, TransactionAction, TransactionReply } from '#transactions/transactions.ts';
+import type {
+  RanReply,
+  TransactionAction,
+  TransactionReply,
+} from '#replication/transactions/transactions.ts';
+import { credentialIdOf } from '#security/auth/principal.ts';
 import type { AuthorizedSql, AuthorizeOptions, RequestAuthorizer } from './authorize.ts';
 import {
   accepted,

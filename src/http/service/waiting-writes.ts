@@ -2,7 +2,7 @@
 // cannot end before it does. If they filled the account, its next statement would be refused, and
 // all of them would have waited in vain. So they are refused first.
 
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import { guaranteedBytes } from '#http/memory-account.ts';
 import type { RunningRequest } from './running-requests.ts';
 

@@ -1,13 +1,12 @@
 // Submits an authorized write to the leader's sequencer, and interprets its outcome.
 
 import { createHash } from 'node:crypto';
-import { credentialIdOf, type Principal } from '#auth/principal.ts';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
+import { releaseMemory } from '#base/io/garbage-collector.ts';
+import { loadRequestStatementsMax } from '#base/limits.ts';
 import type { Backend } from '#http/backend.ts';
 import { loadStepDeadlineMs, proposeDeadlineMs, vacuumDeadlineMs } from '#http/limits.ts';
 import { inSlices } from '#http/time-slices.ts';
-import { releaseMemory } from '#io/garbage-collector.ts';
-import { loadRequestStatementsMax } from '#limits.ts';
 import type { Idempotency, WriteOrigin } from '#protocol/command.ts';
 import { encodeCommandSliced } from '#protocol/command-codec.ts';
 import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
@@ -16,6 +15,7 @@ import { renderBits } from '#protocol/outcome.ts';
 import type { Sliced } from '#protocol/sliced.ts';
 import type { WriteReply } from '#protocol/write-request.ts';
 import type { WriteTimeouts } from '#replication/write-path.ts';
+import { credentialIdOf, type Principal } from '#security/auth/principal.ts';
 import type { AuthorizedSql } from './authorize.ts';
 import type { Caller } from './caller.ts';
 import {

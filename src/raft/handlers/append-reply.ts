@@ -1,9 +1,9 @@
 // Handles an AppendEntries response on the leader (dissertation 3.5).
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { maybeCommit } from '#raft/commit.ts';
+import { acknowledge, backOff, becomeReplicate, type Progress } from '#raft/follower-progress.ts';
 import type { AppendReply } from '#raft/message.ts';
 import { raiseAlarm } from '#raft/outbox.ts';
-import { acknowledge, backOff, becomeReplicate, type Progress } from '#raft/progress.ts';
 import type { LeaderState, RaftState } from '#raft/raft-state.ts';
 import { maybeSendTimeoutNow } from '#raft/transfer.ts';
 import { indexZero } from '#raft/types.ts';

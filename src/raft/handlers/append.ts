@@ -4,7 +4,7 @@
 //
 // An append may be late or repeated, and so says nothing about entries beyond its own. Those may
 // have been acknowledged since, so the log is truncated only at an entry whose term differs.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { applyConfigurations } from '#raft/append.ts';
 import { advanceCommit } from '#raft/commit.ts';
 import type { Append } from '#raft/message.ts';

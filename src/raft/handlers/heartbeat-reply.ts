@@ -1,5 +1,5 @@
 // Handles a heartbeat response on the leader.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import type { HeartbeatReply } from '#raft/message.ts';
 import type { RaftState } from '#raft/raft-state.ts';
 import { finishReadRounds } from '#raft/read-index.ts';

@@ -1,5 +1,5 @@
 // Checks shared by the append, heartbeat and snapshot handlers.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import type { Append, Heartbeat, Snapshot } from '#raft/message.ts';
 import { raiseAlarm } from '#raft/outbox.ts';
 import { leaderOf, type RaftState } from '#raft/raft-state.ts';

@@ -1,6 +1,6 @@
 // Handles InstallSnapshot (dissertation 5). The snapshot file has already been received; this
 // decides whether to install it.
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import type { Snapshot } from '#raft/message.ts';
 import { retractAcknowledgements } from '#raft/outbox.ts';
 import { type RaftState, send } from '#raft/raft-state.ts';

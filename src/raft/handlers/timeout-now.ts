@@ -1,5 +1,5 @@
 // Leadership transfer at the receiver (dissertation 3.10).
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { mayCampaign, startElection } from '#raft/election.ts';
 import type { TimeoutNow } from '#raft/message.ts';
 import { leaderOf, type RaftState } from '#raft/raft-state.ts';

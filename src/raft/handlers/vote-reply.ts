@@ -1,5 +1,5 @@
 // Handles a RequestVote or PreVote response (dissertation 3.4, 9.6).
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import { tallyVotes } from '#raft/election.ts';
 import type { VoteReply } from '#raft/message.ts';
 import type { RaftState } from '#raft/raft-state.ts';

@@ -1,6 +1,6 @@
 // Handles RequestVote and PreVote requests (dissertation 3.4, 3.6.1, 9.6). The receiver ignores its
 // own configuration, which may be older than the candidate's (4.1).
-import { invariant } from '#invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import type { VoteRequest } from '#raft/message.ts';
 import { leaderOf, type RaftState, send } from '#raft/raft-state.ts';
 import { term as termOf } from '#raft/types.ts';

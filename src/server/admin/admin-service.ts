@@ -1,6 +1,9 @@
 // The methods that a node serves on its admin socket. Those that change the cluster return after
 // the commit.
 
+import type { Channel } from '#base/ipc/channel.ts';
+import type { ClusterOverview } from '#base/json/cluster-overview.ts';
+import { version } from '#base/version.ts';
 import type { Admission } from '#cluster/join/admission.ts';
 import type { PurgeStep } from '#cluster/peers/purge-messages.ts';
 import type { Order, RenewalService } from '#cluster/renewal/renewal-messages.ts';
@@ -12,9 +15,7 @@ import type {
   AdminOfflineJoin,
   AdminStatus,
   UsersChange,
-} from '#ipc/admin-rpc.ts';
-import type { Channel } from '#ipc/channel.ts';
-import type { ClusterOverview } from '#json/cluster-overview.ts';
+} from '#protocol/admin-rpc.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import { nodeId } from '#raft/types.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
@@ -23,7 +24,6 @@ import { lowBytesOf } from '#server/disk/disk-space.ts';
 import type { NodeUsers } from '#server/node-users.ts';
 import type { Purge } from '#server/purge/purge.ts';
 import type { RaftNode } from '#server/raft-node.ts';
-import { version } from '#version.ts';
 import type { AuditedRunner } from './admin-socket.ts';
 import { collectSafetyReport } from './safety-report.ts';
 

@@ -3,13 +3,13 @@
 
 import { createServer, type Server } from 'node:net';
 import { join } from 'node:path';
-import type { AuditLog } from '#audit/audit-log.ts';
-import { CodedError, toCodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import { withSocketName } from '#io/platform.ts';
-import { SocketPool } from '#io/socket-pool.ts';
-import { adminFrameBytesMax, adminSocketName } from '#ipc/admin-rpc.ts';
-import { Channel } from '#ipc/channel.ts';
+import { CodedError, toCodedError } from '#base/errors.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
+import { withSocketName } from '#base/io/platform.ts';
+import { SocketPool } from '#base/io/socket-pool.ts';
+import { Channel } from '#base/ipc/channel.ts';
+import { adminFrameBytesMax, adminSocketName } from '#protocol/admin-rpc.ts';
+import type { AuditLog } from '#security/audit/audit-log.ts';
 
 /** Counted separately before and after a connection's first request. The oldest is evicted. */
 const connectionsMax = 128;

@@ -1,16 +1,16 @@
 // Opens the admin socket and the admission of joining nodes.
 
+import { tryRefresh } from '#base/configured-files/file-group.ts';
+import { toCodedError } from '#base/errors.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
+import { ThrottledLog } from '#base/telemetry/throttled-log.ts';
 import { Admission } from '#cluster/join/admission.ts';
 import type { RenewalService } from '#cluster/renewal/renewal-messages.ts';
-import { tryRefresh } from '#configured-files/file-group.ts';
-import { toCodedError } from '#errors.ts';
+import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import type { NodeUsers } from '#server/node-users.ts';
 import { Purge } from '#server/purge/purge.ts';
 import type { RaftNode } from '#server/raft-node.ts';
 import { offeredSettings } from '#server/voters/offered-settings.ts';
-import type { Logger } from '#telemetry/logger.ts';
-import { ThrottledLog } from '#telemetry/throttled-log.ts';
-import type { PeerMaterial } from '#tls/tls-options.ts';
 import { type AdminContext, createAdminService } from './admin-service.ts';
 import { type AuditedRunner, openAdminSocket } from './admin-socket.ts';
 

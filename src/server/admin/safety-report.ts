@@ -1,6 +1,7 @@
 // What `stockade check` can learn only from a running node.
+
+import { toCodedError } from '#base/errors.ts';
 import { formatAddress } from '#config/config.ts';
-import { toCodedError } from '#errors.ts';
 import type { RaftNode } from '#server/raft-node.ts';
 import { votersWith } from '#server/voters/renewer-watch.ts';
 import { currentDifferences } from '#server/voters/setting-differences.ts';

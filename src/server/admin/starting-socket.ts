@@ -1,9 +1,9 @@
 // Answers on the admin socket while a node starts. That can take for ever, as when it waits for the
 // other nodes, and commands would otherwise report that it is not running.
 
+import { CodedError } from '#base/errors.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { CodedError } from '#errors.ts';
-import type { FileSystem } from '#io/file-system.ts';
 import { openAdminSocket } from './admin-socket.ts';
 
 export interface StartingSocket extends AsyncDisposable {

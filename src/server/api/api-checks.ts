@@ -2,17 +2,22 @@
 // changes the users, which the node reads from the auth file itself.
 
 import * as Type from 'typebox';
-import { auditEventSchema } from '#audit/event-schema.ts';
-import { usersReplySchema } from '#auth/reload-schema.ts';
+import type { ChildChecks } from '#base/ipc/child-channel.ts';
+import { amount, bytes, fields, flag, ignored, shapeOf, text } from '#base/json/message-shape.ts';
+import { count } from '#base/json/shapes.ts';
+import { samplesSchema } from '#base/telemetry/sample-schema.ts';
+import { statisticsSchema } from '#base/telemetry/statement-schemas.ts';
 import { runningQuerySchema } from '#http/service/query-schema.ts';
-import type { ChildChecks } from '#ipc/child-channel.ts';
-import { amount, bytes, fields, flag, ignored, shapeOf, text } from '#json/message-shape.ts';
-import { count } from '#json/shapes.ts';
 import { resultSchema } from '#protocol/authorization-schema.ts';
+import {
+  caller,
+  timeMs,
+  timeouts,
+  transactionStepSchema,
+} from '#replication/transactions/step-schema.ts';
+import { auditEventSchema } from '#security/audit/event-schema.ts';
+import { usersReplySchema } from '#security/auth/reload-schema.ts';
 import { expiriesSchema } from '#server/expiry-alarms.ts';
-import { samplesSchema } from '#telemetry/sample-schema.ts';
-import { statisticsSchema } from '#telemetry/statement-schemas.ts';
-import { caller, timeMs, timeouts, transactionStepSchema } from '#transactions/step-schema.ts';
 import type { ApiService } from './api-service.ts';
 import type { HostService } from './host-service.ts';
 import type { NodeService } from './node-service.ts';

@@ -1,9 +1,9 @@
 // Decides whether a node's API servers can be relied on. Every write of the cluster passes through
 // those of the leader, and Raft cannot see their faults, because the node still sends heartbeats.
 
-import type { Clock } from '#io/clock.ts';
-import { StallCounter } from '#io/stall-counter.ts';
-import type { Alarms } from '#telemetry/alarms.ts';
+import type { Clock } from '#base/io/clock.ts';
+import { StallCounter } from '#base/io/stall-counter.ts';
+import type { Alarms } from '#base/telemetry/alarms.ts';
 
 /** How long a fault must stay away. Exits that are further apart are no series either. */
 const recoveryMs = 60_000;

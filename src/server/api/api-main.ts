@@ -5,16 +5,11 @@ import { randomBytes, randomInt } from 'node:crypto';
 import { availableParallelism } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
-import { openAuth } from '#auth/auth.ts';
-import { authFileRulesOf } from '#auth/auth-file.ts';
-import { failedReload } from '#auth/auth-file-watcher.ts';
-import { accountBytesOf, apiServerCount, readerProcessCount } from '#config/node-memory.ts';
-import { CodedError } from '#errors.ts';
-import { createApiServer } from '#http/api-server.ts';
-import { clusterIdFrom } from '#identity/names.ts';
-import { machineMs, systemClock } from '#io/clock.ts';
-import { systemEffects } from '#io/effects.ts';
-import { readTextFile } from '#io/file-streams.ts';
+import { CodedError } from '#base/errors.ts';
+import { clusterIdFrom } from '#base/identity/names.ts';
+import { machineMs, systemClock } from '#base/io/clock.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { readTextFile } from '#base/io/file-streams.ts';
 import {
   collectRegularly,
   disablePretenuring,
@@ -23,28 +18,33 @@ import {
   limitHeapGrowth,
   resetHeapGrowth,
   setHeapGrowth,
-} from '#io/garbage-collector.ts';
-import { openFilesMax, residentBytesOf } from '#io/proc.ts';
-import { Channel } from '#ipc/channel.ts';
-import { handleFromParent, pipeToParent } from '#ipc/child.ts';
-import { failOnlyTheCall, ownChecksOf } from '#ipc/child-channel.ts';
-import { reportChildOutput } from '#ipc/child-output.ts';
-import { exitNow } from '#ipc/lifecycle.ts';
-import { connectionsMax, consoleFileBytesMax, resultFrameBytesMax } from '#limits.ts';
-import { logOutput } from '#telemetry/child-log.ts';
-import { createLogger, type Logger } from '#telemetry/logger.ts';
-import { ProcessMetrics, residentSamples } from '#telemetry/process-metrics.ts';
-import { ThrottledLog } from '#telemetry/throttled-log.ts';
-import { certificateBlocksIn, knownHosts } from '#tls/certificate.ts';
-import { httpsExpiries } from '#tls/certificate-expiry.ts';
-import { findDenial } from '#tls/deny-list.ts';
-import { identifyUser } from '#tls/peer-identity.ts';
-import { MaterialWatch, materialPollIntervalMs } from '#tls/reloadable-material.ts';
-import { limitChains } from '#tls/secure-context.ts';
-import { httpsServerOptions } from '#tls/tls-options.ts';
-import { version } from '#version.ts';
-import { ReaderPool } from '#workers/reader/reader-pool.ts';
-import { readWalBytes, WalWatch, withoutLargestCommit } from '#workers/writer/wal-watch.ts';
+} from '#base/io/garbage-collector.ts';
+import { openFilesMax, residentBytesOf } from '#base/io/proc.ts';
+import { Channel } from '#base/ipc/channel.ts';
+import { handleFromParent, pipeToParent } from '#base/ipc/child.ts';
+import { failOnlyTheCall, ownChecksOf } from '#base/ipc/child-channel.ts';
+import { reportChildOutput } from '#base/ipc/child-output.ts';
+import { exitNow } from '#base/ipc/lifecycle.ts';
+import { connectionsMax, consoleFileBytesMax, resultFrameBytesMax } from '#base/limits.ts';
+import { logOutput } from '#base/telemetry/child-log.ts';
+import { createLogger, type Logger } from '#base/telemetry/logger.ts';
+import { ProcessMetrics, residentSamples } from '#base/telemetry/process-metrics.ts';
+import { ThrottledLog } from '#base/telemetry/throttled-log.ts';
+import { version } from '#base/version.ts';
+import { accountBytesOf, apiServerCount, readerProcessCount } from '#config/node-memory.ts';
+import { ReaderPool } from '#db/workers/reader/reader-pool.ts';
+import { readWalBytes, WalWatch, withoutLargestCommit } from '#db/workers/writer/wal-watch.ts';
+import { createApiServer } from '#http/api-server.ts';
+import { openAuth } from '#security/auth/auth.ts';
+import { authFileRulesOf } from '#security/auth/auth-file.ts';
+import { failedReload } from '#security/auth/auth-file-watcher.ts';
+import { certificateBlocksIn, knownHosts } from '#security/tls/certificate.ts';
+import { httpsExpiries } from '#security/tls/certificate-expiry.ts';
+import { findDenial } from '#security/tls/deny-list.ts';
+import { identifyUser } from '#security/tls/peer-identity.ts';
+import { MaterialWatch, materialPollIntervalMs } from '#security/tls/reloadable-material.ts';
+import { limitChains } from '#security/tls/secure-context.ts';
+import { httpsServerOptions } from '#security/tls/tls-options.ts';
 import { apiServerChecks } from './api-checks.ts';
 import { createApiService, type PushedState, type RunningApiServer } from './api-service.ts';
 import type { HostService } from './host-service.ts';

@@ -1,18 +1,18 @@
 // The methods that an API server serves to its node.
 
-import type { UsersReply } from '#auth/auth-file-watcher.ts';
-import { toCodedError } from '#errors.ts';
+import { toCodedError } from '#base/errors.ts';
+import { invariant } from '#base/invariant.ts';
+import type { Sample } from '#base/telemetry/exposition.ts';
+import type { ReaderPool } from '#db/workers/reader/reader-pool.ts';
+import type { TemporaryFiles } from '#db/workers/reader/temporary-charges.ts';
 import type { ApiServer } from '#http/api-server.ts';
 import { authorizeDeadlineMs } from '#http/limits.ts';
 import { accepted } from '#http/service/data-request.ts';
-import { invariant } from '#invariant.ts';
 import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
+import type { UsersReply } from '#security/auth/auth-file-watcher.ts';
+import type { CertificateExpiry } from '#security/tls/certificate-expiry.ts';
 import type { Expiries } from '#server/expiry-alarms.ts';
-import type { Sample } from '#telemetry/exposition.ts';
-import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
-import type { ReaderPool } from '#workers/reader/reader-pool.ts';
-import type { TemporaryFiles } from '#workers/reader/temporary-charges.ts';
 import type { ApiServerStart, ViewPush } from './node-rpc.ts';
 
 export interface RunningApiServer {

@@ -3,7 +3,7 @@
 //
 // A transaction that has already begun stays, because its client may continue through another node.
 
-import type { NodeName } from '#identity/names.ts';
+import type { NodeName } from '#base/identity/names.ts';
 
 export class ForwardedBegins {
   readonly #cancel: (requestId: string) => void;

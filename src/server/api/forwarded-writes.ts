@@ -2,14 +2,14 @@
 // records that in its audit log for every request that can write, and refuses read replicas if
 // `cluster.replicaWrites` is off.
 
-import type { AuditEvent } from '#audit/audit-event.ts';
-import type { AuditLog } from '#audit/audit-log.ts';
-import { credentialIdOf } from '#auth/principal.ts';
+import type { NodeName } from '#base/identity/names.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import { errorResponse, renderErrorBody } from '#http/error-response.ts';
-import type { NodeName } from '#identity/names.ts';
 import { encodeForwardReply, type ForwardHeader, isReadOnly } from '#protocol/forward.ts';
-import type { CallResponse } from '#transport/transport.ts';
+import type { CallResponse } from '#replication/transport/transport.ts';
+import type { AuditEvent } from '#security/audit/audit-event.ts';
+import type { AuditLog } from '#security/audit/audit-log.ts';
+import { credentialIdOf } from '#security/auth/principal.ts';
 
 /** Users and tokens recorded by name, per node and interval. A hostile node can invent any. */
 const usersMax = 16;

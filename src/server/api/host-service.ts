@@ -1,12 +1,12 @@
 // What the node looks up for an API server, which is confined. Its rights would follow a file, not
 // its name, but renewal replaces certificates, and a network manager the resolver's configuration.
 
+import type { ConfiguredFiles } from '#base/configured-files/file-group.ts';
+import { tryRefresh } from '#base/configured-files/file-group.ts';
+import { toCodedError } from '#base/errors.ts';
+import { lookUp } from '#base/io/name-lookup.ts';
 import type { NodeConfig } from '#config/config.ts';
-import type { ConfiguredFiles } from '#configured-files/file-group.ts';
-import { tryRefresh } from '#configured-files/file-group.ts';
-import { readPrivateText, readPublicText } from '#data-directory/node-files.ts';
-import { toCodedError } from '#errors.ts';
-import { lookUp } from '#io/name-lookup.ts';
+import { readPrivateText, readPublicText } from '#config/data-directory/node-files.ts';
 
 export type HostFiles = Readonly<Record<'certificates' | 'issuerCa', ConfiguredFiles>>;
 

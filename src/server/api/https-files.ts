@@ -1,11 +1,11 @@
 // An API server's HTTPS material, from the files that its node reads for it.
 import { isDeepStrictEqual } from 'node:util';
+import { type CodedError, toCodedError } from '#base/errors.ts';
+import type { Clock } from '#base/io/clock.ts';
+import type { Remote } from '#base/ipc/channel.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { type CodedError, toCodedError } from '#errors.ts';
-import type { Clock } from '#io/clock.ts';
-import type { Remote } from '#ipc/channel.ts';
-import { loadHttpsMaterial } from '#tls/material.ts';
-import { reloadableMaterial } from '#tls/reloadable-material.ts';
+import { loadHttpsMaterial } from '#security/tls/material.ts';
+import { reloadableMaterial } from '#security/tls/reloadable-material.ts';
 import type { HostService } from './host-service.ts';
 
 /**

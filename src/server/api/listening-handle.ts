@@ -2,11 +2,11 @@
 // one is replaced. If another program takes the port between bind and listen, startup fails.
 import net from 'node:net';
 import { getSystemErrorName } from 'node:util';
+import { CodedError } from '#base/errors.ts';
+import { bindHostOf } from '#base/io/addresses.ts';
 import { formatAddress } from '#config/config.ts';
 import type { Address } from '#config/own-addresses.ts';
-import { CodedError } from '#errors.ts';
-import { bindHostOf } from '#io/addresses.ts';
-import { listenError } from '#transport/peer-address.ts';
+import { listenError } from '#replication/transport/peer-address.ts';
 
 interface BoundHandle {
   close(): void;

@@ -2,14 +2,15 @@
 
 import { openBackup } from '#backup/backup-process.ts';
 import { openLoad } from '#backup/load/load-process.ts';
-import { type Applied, CodedError } from '#errors.ts';
+import { type Applied, CodedError } from '#base/errors.ts';
+import { singleFlight } from '#base/io/single-flight.ts';
+import { Slab } from '#base/io/slab.ts';
+import { withTimeout } from '#base/io/timers.ts';
+import type { Channel, Notifier, Remote } from '#base/ipc/channel.ts';
+import { payloadBytesMax } from '#base/limits.ts';
+import type { ReaderPool } from '#db/workers/reader/reader-pool.ts';
 import type { Backend, ForwardedReply, NodeView } from '#http/backend.ts';
 import { inSlices } from '#http/time-slices.ts';
-import { singleFlight } from '#io/single-flight.ts';
-import { Slab } from '#io/slab.ts';
-import { withTimeout } from '#io/timers.ts';
-import type { Channel, Notifier, Remote } from '#ipc/channel.ts';
-import { payloadBytesMax } from '#limits.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import {
   decodeForwardReply,
@@ -20,7 +21,6 @@ import {
 } from '#protocol/forward.ts';
 import { refused } from '#protocol/write-request.ts';
 import { ReadGate } from '#replication/read-gate.ts';
-import type { ReaderPool } from '#workers/reader/reader-pool.ts';
 import type { ApiServerStart, ViewPush } from './node-rpc.ts';
 import type { NodeService } from './node-service.ts';
 import type { PermitKind } from './permits.ts';

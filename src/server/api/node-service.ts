@@ -1,17 +1,19 @@
 // The methods that a node serves to its API servers.
 
-import { type AuditLog, createChildRecorder } from '#audit/audit-log.ts';
-import type { UserEntry } from '#auth/auth-file-schema.ts';
-import { historyOf } from '#cdc/history.ts';
+import { CodedError, messageOf } from '#base/errors.ts';
+import type { Channel } from '#base/ipc/channel.ts';
+import { createOutputBudget } from '#base/ipc/child-output.ts';
+import type { LogSink } from '#base/telemetry/log-sink.ts';
+import { historyOf } from '#cluster/cdc/history.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import { CodedError, messageOf } from '#errors.ts';
 import type { BackendProposal, ReapReply, SnapshotReply } from '#http/backend.ts';
-import type { Channel } from '#ipc/channel.ts';
-import { createOutputBudget } from '#ipc/child-output.ts';
 import type { BackendRefusal, DoneReply, ReadIndexReply, ReportReply } from '#protocol/backend.ts';
 import { isProposable } from '#protocol/entry-data.ts';
 import type { Holder } from '#protocol/forward.ts';
 import { notLeader, refused, type WriteReply } from '#protocol/write-request.ts';
+import type { TransactionReply, TransactionStep } from '#replication/transactions/transactions.ts';
+import { type AuditLog, createChildRecorder } from '#security/audit/audit-log.ts';
+import type { UserEntry } from '#security/auth/auth-file-schema.ts';
 import { collectOverview } from '#server/cluster-overview.ts';
 import { listStatistics, resetStatistics } from '#server/cluster-statistics.ts';
 import { collectMetrics } from '#server/metrics.ts';
@@ -19,8 +21,6 @@ import type { NodeUsers } from '#server/node-users.ts';
 import type { RaftNode } from '#server/raft-node.ts';
 import { killAnywhere, killHere, runningQueries } from '#server/running-queries.ts';
 import { collectStatus } from '#server/status.ts';
-import type { LogSink } from '#telemetry/log-sink.ts';
-import type { TransactionReply, TransactionStep } from '#transactions/transactions.ts';
 import type { ApiServers } from './api-servers.ts';
 import type { PermitKind, Permits } from './permits.ts';
 

@@ -1,6 +1,6 @@
 // Limits concurrent backups and loads across all API servers of a node. Each needs a process, disk
 // space for a copy of the database, and disk bandwidth.
-import type { Channel } from '#ipc/channel.ts';
+import type { Channel } from '#base/ipc/channel.ts';
 
 export type PermitKind = 'backup' | 'load';
 

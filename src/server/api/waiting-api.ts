@@ -1,14 +1,14 @@
 // Serves /status, /metrics and /readyz while a node waits for `cluster.bootstrapExpect`. These are
 // ordinary API servers, so TLS, authentication and auditing work as they do later.
 
-import { type AuditLog, createChildRecorder } from '#audit/audit-log.ts';
+import { blockingFiles } from '#base/configured-files/file-group.ts';
+import type { NodeEffects } from '#base/io/effects.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
+import { version } from '#base/version.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { blockingFiles } from '#configured-files/file-group.ts';
-import { readPrivateText } from '#data-directory/node-files.ts';
-import type { NodeEffects } from '#io/effects.ts';
-import type { Logger } from '#telemetry/logger.ts';
-import type { CertificateExpiry } from '#tls/certificate-expiry.ts';
-import { version } from '#version.ts';
+import { readPrivateText } from '#config/data-directory/node-files.ts';
+import { type AuditLog, createChildRecorder } from '#security/audit/audit-log.ts';
+import type { CertificateExpiry } from '#security/tls/certificate-expiry.ts';
 import { apiServerChecks } from './api-checks.ts';
 import { ApiServers } from './api-servers.ts';
 import { bindAddress } from './listening-handle.ts';

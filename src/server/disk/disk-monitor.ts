@@ -4,21 +4,21 @@
 
 import type { EventEmitter } from 'node:events';
 import { join } from 'node:path';
+import type { FileSystem, FileSystemSpace } from '#base/io/file-system.ts';
+import { StallCounter } from '#base/io/stall-counter.ts';
+import type { Alarms } from '#base/telemetry/alarms.ts';
+import type { Sample } from '#base/telemetry/exposition.ts';
+import { samplesOf } from '#base/telemetry/exposition.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
 import type { Leadership } from '#cluster/leadership/leadership.ts';
 import { confirmTicks, stallTicks } from '#cluster/leadership/limits.ts';
 import { databaseSizes, fileBytes } from '#db/storage/database-files.ts';
-import type { FileSystem, FileSystemSpace } from '#io/file-system.ts';
-import { StallCounter } from '#io/stall-counter.ts';
-import type { DurableLog } from '#log/durable-log.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { LogEvents } from '#replication/consensus.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
+import type { DurableLog } from '#replication/raft-log/durable-log.ts';
 import type { Sequencer } from '#replication/sequencer.ts';
-import type { Alarms } from '#telemetry/alarms.ts';
-import type { Sample } from '#telemetry/exposition.ts';
-import { samplesOf } from '#telemetry/exposition.ts';
-import type { Logger } from '#telemetry/logger.ts';
 import {
   type DiskState,
   DiskWatch,

@@ -2,11 +2,11 @@
 // share of the disk and a fixed size, so that it suits both small and large disks.
 
 import { join } from 'node:path';
-import { syncPath } from '#io/file-streams.ts';
-import type { FileSystem, FileSystemSpace, OpenFile } from '#io/file-system.ts';
+import { syncPath } from '#base/io/file-streams.ts';
+import type { FileSystem, FileSystemSpace, OpenFile } from '#base/io/file-system.ts';
+import type { Alarms } from '#base/telemetry/alarms.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
-import type { Alarms } from '#telemetry/alarms.ts';
 
 const mib = 1024 * 1024;
 

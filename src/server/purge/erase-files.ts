@@ -2,11 +2,11 @@
 // something still needs it. Each place returns what is left there, or undefined once it is clean.
 
 import { join } from 'node:path';
+import { CodedError } from '#base/errors.ts';
+import { filesBelow, removeTree } from '#base/io/file-streams.ts';
+import { pollUntil } from '#base/io/timers.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { hasOtherGenerations, vacuumedAt, workingDirectories } from '#db/storage/generations.ts';
-import { CodedError } from '#errors.ts';
-import { filesBelow, removeTree } from '#io/file-streams.ts';
-import { pollUntil } from '#io/timers.ts';
 import type { LogIndex } from '#raft/types.ts';
 import type { RaftNode } from '#server/raft-node.ts';
 

@@ -8,15 +8,15 @@
 // No step leaves anything that a later one has to finish, so a purge can stop and start again at
 // any point. A step that fails is no confirmation.
 
+import { CodedError } from '#base/errors.ts';
+import { nodeNameFrom } from '#base/identity/names.ts';
+import { unreachable } from '#base/invariant.ts';
+import { formatTime } from '#base/io/time-text.ts';
+import { pollUntil, withTimeout } from '#base/io/timers.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { PurgeResult, PurgeStep } from '#cluster/peers/purge-messages.ts';
-import { CodedError } from '#errors.ts';
 import { vacuumDeadlineMs } from '#http/limits.ts';
 import { accepted } from '#http/service/data-request.ts';
-import { nodeNameFrom } from '#identity/names.ts';
-import { unreachable } from '#invariant.ts';
-import { formatTime } from '#io/time-text.ts';
-import { pollUntil, withTimeout } from '#io/timers.ts';
 import type { WriteReply } from '#protocol/write-request.ts';
 import type { LogIndex } from '#raft/types.ts';
 import type { AuditedRunner } from '#server/admin/admin-socket.ts';

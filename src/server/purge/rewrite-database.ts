@@ -3,13 +3,14 @@
 // earlier releases apply and replay too.
 
 import { randomUUID } from 'node:crypto';
+import { CodedError } from '#base/errors.ts';
+import { formatTime } from '#base/io/time-text.ts';
+import { pollUntil } from '#base/io/timers.ts';
 import type { PurgeResult } from '#cluster/peers/purge-messages.ts';
+import { quoteName, quoteString } from '#db/sql/names.ts';
 import type { Remnants } from '#db/writer/writer.ts';
-import { CodedError } from '#errors.ts';
 import { vacuumDeadlineMs } from '#http/limits.ts';
 import { accepted } from '#http/service/data-request.ts';
-import { formatTime } from '#io/time-text.ts';
-import { pollUntil } from '#io/timers.ts';
 import { type Idempotency, purgeKeyPrefix } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { encodeLoadStep } from '#protocol/load-step.ts';
@@ -17,7 +18,6 @@ import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { errorMessageOf } from '#server/maintenance.ts';
 import type { RaftNode } from '#server/raft-node.ts';
-import { quoteName, quoteString } from '#sql/names.ts';
 
 const ownRequest = { user: '', requestId: '' };
 /** Well within what the queue of writes admits for one user. */

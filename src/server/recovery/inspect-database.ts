@@ -1,8 +1,8 @@
 // Reads the state of a stopped node's database in a writer process, which is confined. A process
 // that has the Raft log open does not parse the database itself.
 
-import type { Logger } from '#telemetry/logger.ts';
-import { WriterProcess } from '#workers/writer/writer-process.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
+import { WriterProcess } from '#db/workers/writer/writer-process.ts';
 import type { StoppedWriter } from './stopped-node.ts';
 
 /** Closing checkpoints the WAL. If that is cut short, the next start does it. */

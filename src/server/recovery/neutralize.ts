@@ -1,16 +1,17 @@
 // Replaces a committed entry that no writer can finish, on a majority of the nodes, by one that
 // only records an error. The other nodes notice that their log differs, and install a snapshot.
+
+import { unreachable } from '#base/invariant.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
 import { votingNames } from '#cluster/membership/members.ts';
-import { unreachable } from '#invariant.ts';
-import type { FileSystem } from '#io/file-system.ts';
-import { entryDigest } from '#log/entry-digest.ts';
+import { recordedError } from '#db/sql/statement-text.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { commandKindOf } from '#protocol/command-kind.ts';
 import { decodeLoadStep, encodeLoadStep } from '#protocol/load-step.ts';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { type Entry, logIndex } from '#raft/types.ts';
-import { recordedError } from '#sql/statement-text.ts';
+import { entryDigest } from '#replication/raft-log/entry-digest.ts';
 import { recoveryRefused } from './new-epoch.ts';
 import { rewriteLog } from './rewrite-log.ts';
 import type { StoppedNode } from './stopped-node.ts';

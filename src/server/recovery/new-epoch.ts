@@ -3,14 +3,14 @@
 // winner's log prevails. Previously uncommitted entries may then commit. Entries that only the lost
 // nodes had are lost.
 
+import { CodedError } from '#base/errors.ts';
 import { withoutMember } from '#cluster/membership/membership-records.ts';
-import { epochOf, firstTermOf, recoveryTermAfter } from '#data-directory/epoch.ts';
-import { CodedError } from '#errors.ts';
-import type { RecoveredLog } from '#log/durable-log.ts';
+import { epochOf, firstTermOf, recoveryTermAfter } from '#config/data-directory/epoch.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
 import type { ClusterRecord, DeniedRecord, MemberRecord } from '#protocol/member.ts';
 import { type Entry, indexAfter } from '#raft/types.ts';
+import type { RecoveredLog } from '#replication/raft-log/durable-log.ts';
 import type { StoppedLog, StoppedNode } from './stopped-node.ts';
 
 /** A member of the recovered cluster. */

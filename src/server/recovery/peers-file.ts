@@ -3,15 +3,15 @@
 // recover`, then renamed to peers.info.
 import { join } from 'node:path';
 import * as Type from 'typebox';
-import { readConfigurations } from '#data-directory/configuration-file.ts';
-import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
-import { peersFilePath } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import type { NodeEffects } from '#io/effects.ts';
-import { readPrivateFile } from '#io/private-path.ts';
-import { parseJsonFile } from '#json/schema.ts';
-import type { Logger } from '#telemetry/logger.ts';
-import type { OpenWriter } from '#workers/writer/writer-main.ts';
+import { CodedError } from '#base/errors.ts';
+import type { NodeEffects } from '#base/io/effects.ts';
+import { readPrivateFile } from '#base/io/private-path.ts';
+import { parseJsonFile } from '#base/json/schema.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
+import { readConfigurations } from '#config/data-directory/configuration-file.ts';
+import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
+import { peersFilePath } from '#config/data-directory/node-files.ts';
+import type { OpenWriter } from '#db/workers/writer/writer-main.ts';
 import { beginEpoch, planEpoch, type Survivor } from './new-epoch.ts';
 import { logDirectory, newestConfiguration, openStoppedLog } from './stopped-node.ts';
 

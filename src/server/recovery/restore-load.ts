@@ -3,16 +3,16 @@
 import type { BackupOrigin } from '#backup/restore/fetch-main.ts';
 import { openRestoreSource, type RestoreSource } from '#backup/restore/fetch-process.ts';
 import { describeOtherEngines } from '#backup/restore/other-engines.ts';
-import { ProgressReporter } from '#backup/restore/progress.ts';
+import { ProgressReporter } from '#backup/restore/progress-reporter.ts';
+import { CodedError } from '#base/errors.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
 import type { Leadership } from '#cluster/leadership/leadership.ts';
 import { describeRebuiltIndexes } from '#db/sqlite/damage.ts';
-import { CodedError } from '#errors.ts';
 import { LoadReplication } from '#http/service/load.ts';
 import { proposeLoadStep } from '#http/service/writes.ts';
 import type { LoadStep } from '#protocol/load-step.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
 import type { WritePath } from '#replication/write-path.ts';
-import type { Logger } from '#telemetry/logger.ts';
 
 const progressIntervalMs = 5000;
 

@@ -3,10 +3,10 @@
 // directory, which the next run installs.
 
 import { join } from 'node:path';
-import { copyConfigurationFile } from '#data-directory/configuration-file.ts';
-import { type FileSystem, removeAll } from '#io/file-system.ts';
-import type { DurableLog } from '#log/durable-log.ts';
+import { type FileSystem, removeAll } from '#base/io/file-system.ts';
+import { copyConfigurationFile } from '#config/data-directory/configuration-file.ts';
 import { type Entry, indexAfter, type LogIndex } from '#raft/types.ts';
+import type { DurableLog } from '#replication/raft-log/durable-log.ts';
 import { logDirectory, openStoppedLog, readBytesMax, type StoppedLog } from './stopped-node.ts';
 
 /** Copies every entry to a new log, passing it through `replace`. */

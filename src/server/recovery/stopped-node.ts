@@ -2,21 +2,18 @@
 // Opening changes no more than a normal start does.
 
 import { join } from 'node:path';
+import { CodedError } from '#base/errors.ts';
+import type { NodeEffects } from '#base/io/effects.ts';
 import {
   type ConfigurationStorage,
   readConfigurations,
-} from '#data-directory/configuration-file.ts';
-import type { DirectoryIdentity } from '#data-directory/identity-file.ts';
-import { refuseLinkedDirectories } from '#data-directory/linked-directories.ts';
-import { requireLog } from '#data-directory/lost-log.ts';
-import { readDirectoryIdentity } from '#data-directory/node-files.ts';
+} from '#config/data-directory/configuration-file.ts';
+import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
+import { refuseLinkedDirectories } from '#config/data-directory/linked-directories.ts';
+import { requireLog } from '#config/data-directory/lost-log.ts';
+import { readDirectoryIdentity } from '#config/data-directory/node-files.ts';
 import { acquireDataLock } from '#db/storage/data-lock.ts';
 import type { WriterState } from '#db/writer/writer.ts';
-import { CodedError } from '#errors.ts';
-import type { NodeEffects } from '#io/effects.ts';
-import type { DurableLog, LogAppend, RecoveredLog } from '#log/durable-log.ts';
-import { openDurableLog } from '#log/open-durable-log.ts';
-import { refuseNewerLog } from '#log/recover-log.ts';
 import { configurationCodec } from '#protocol/configuration-codec.ts';
 import type { ClusterRecord } from '#protocol/member.ts';
 import type { Membership } from '#raft/membership.ts';
@@ -27,6 +24,9 @@ import {
   recordIn,
   startingConfiguration,
 } from '#replication/configuration-store.ts';
+import type { DurableLog, LogAppend, RecoveredLog } from '#replication/raft-log/durable-log.ts';
+import { openDurableLog } from '#replication/raft-log/open-durable-log.ts';
+import { refuseNewerLog } from '#replication/raft-log/recover-log.ts';
 
 /** Segment size during a repair. The node uses its own setting afterwards. */
 const segmentBytes = 16 * 1024 * 1024;

@@ -3,10 +3,10 @@
 // applying of entries and the node's own jobs are never stopped. If they need more, an alarm says
 // so.
 
+import type { ProcessMemory } from '#base/io/proc.ts';
+import type { Alarms } from '#base/telemetry/alarms.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
 import { inMib, nodeMemoryBytesMin } from '#config/node-memory.ts';
-import type { ProcessMemory } from '#io/proc.ts';
-import type { Alarms } from '#telemetry/alarms.ts';
-import type { Logger } from '#telemetry/logger.ts';
 
 const mib = 1024 * 1024;
 

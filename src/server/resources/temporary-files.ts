@@ -2,10 +2,10 @@
 // and end reads before they take the space that writes need. The files have no names, and only the
 // node process may look at the descriptors of others.
 
-import type { FileSystemSpace } from '#io/file-system.ts';
-import { AdaptiveTimer } from '#io/timers.ts';
+import type { FileSystemSpace } from '#base/io/file-system.ts';
+import { AdaptiveTimer } from '#base/io/timers.ts';
+import type { TemporaryFiles } from '#db/workers/reader/temporary-charges.ts';
 import { levelOf } from '#server/disk/disk-space.ts';
-import type { TemporaryFiles } from '#workers/reader/temporary-charges.ts';
 
 const intervals = { busyMs: 20, idleMs: 60_000 };
 /** Polling continues for this long after `hurry`. */

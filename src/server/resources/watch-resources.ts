@@ -1,12 +1,17 @@
 // Connects the watches of memory and temporary files to a node's processes.
 
 import { availableParallelism } from 'node:os';
+import {
+  canListChildren,
+  type ProcessMemory,
+  temporaryBytesOf,
+  treeMemoryOf,
+} from '#base/io/proc.ts';
+import type { Logger } from '#base/telemetry/logger.ts';
 import { memoryWarnings } from '#config/node-memory.ts';
-import { canListChildren, type ProcessMemory, temporaryBytesOf, treeMemoryOf } from '#io/proc.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
 import type { Permits } from '#server/api/permits.ts';
 import type { RaftNode } from '#server/raft-node.ts';
-import type { Logger } from '#telemetry/logger.ts';
 import { MemoryWatch } from './memory-watch.ts';
 import { TemporaryFileWatch } from './temporary-files.ts';
 

@@ -1,12 +1,12 @@
 // The settings of this node in the form in which voters compare them.
 import { createHmac } from 'node:crypto';
 import { readStoreSettings } from '#backup/store/open-store.ts';
+import { CodedError } from '#base/errors.ts';
+import type { FileReader } from '#base/io/file-system.ts';
 import { type Profile, profileTextLengthMax } from '#cluster/peers/profile-message.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { belongsToCluster } from '#config/scopes.ts';
 import { settings } from '#config/settings.ts';
-import { CodedError } from '#errors.ts';
-import type { FileReader } from '#io/file-system.ts';
 
 type Compared = Profile['settings'][number];
 

@@ -1,13 +1,13 @@
 // Selects the settings that this node passes to a voter that it admits.
 import { dirname, resolve } from 'node:path';
 import { readStoreFile, readStoreSettings } from '#backup/store/open-store.ts';
+import { CodedError } from '#base/errors.ts';
+import type { FileReader } from '#base/io/file-system.ts';
 import type { JoinSettings } from '#cluster/join/join-settings.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { scopeOf } from '#config/scopes.ts';
 import { settings } from '#config/settings.ts';
-import { CodedError } from '#errors.ts';
-import type { FileReader } from '#io/file-system.ts';
-import { certificateBlocksIn } from '#tls/certificate.ts';
+import { certificateBlocksIn } from '#security/tls/certificate.ts';
 
 /** Reads the store file again, because it can change while the node runs. */
 export const offeredSettings = (config: NodeConfig, files: FileReader): JoinSettings => {

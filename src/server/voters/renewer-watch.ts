@@ -2,6 +2,9 @@
 // like one that renews by hand, so each voter remembers it in a file, and tells new voters. The
 // cluster record would not do: a leader of 1.2 drops the fields that it does not know.
 import { join } from 'node:path';
+import type { FileReader } from '#base/io/file-system.ts';
+import { type FileEffects, writeFileAtomically } from '#base/io/write-file-atomically.ts';
+import { parseMessage } from '#base/json/schema.ts';
 import {
   type Appointment,
   appointmentSchema,
@@ -9,10 +12,7 @@ import {
   type Profile,
 } from '#cluster/peers/profile-message.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { readPrivateText } from '#data-directory/node-files.ts';
-import type { FileReader } from '#io/file-system.ts';
-import { type FileEffects, writeFileAtomically } from '#io/write-file-atomically.ts';
-import { parseMessage } from '#json/schema.ts';
+import { readPrivateText } from '#config/data-directory/node-files.ts';
 
 const fileName = 'renewer.json';
 const absenceMsMax = 3_600_000;

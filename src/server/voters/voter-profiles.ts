@@ -2,17 +2,17 @@
 // exchange their profiles when they connect and when one changes, so an idle cluster sends none.
 // Every voter keeps track, so that a new leader need not start over. Only the leader raises alarms.
 
+import type { ConfiguredFiles } from '#base/configured-files/file-group.ts';
+import { tryRefresh } from '#base/configured-files/file-group.ts';
+import type { NodeEffects } from '#base/io/effects.ts';
+import type { AlarmName } from '#base/telemetry/alarm-table.ts';
+import type { Alarms } from '#base/telemetry/alarms.ts';
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { KnownVoter, Profile } from '#cluster/peers/profile-message.ts';
 import type { NodeConfig } from '#config/config.ts';
-import type { ConfiguredFiles } from '#configured-files/file-group.ts';
-import { tryRefresh } from '#configured-files/file-group.ts';
-import type { NodeEffects } from '#io/effects.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import type { LeaderTask, LeaderTasks } from '#replication/leader-tasks.ts';
-import type { AlarmName } from '#telemetry/alarm-table.ts';
-import type { Alarms } from '#telemetry/alarms.ts';
-import type { Transport } from '#transport/transport.ts';
+import type { Transport } from '#replication/transport/transport.ts';
 import { comparedConfig, comparedStore } from './compared-settings.ts';
 import { ownRenewal, RenewerWatch } from './renewer-watch.ts';
 import { LastingDifferences } from './setting-differences.ts';

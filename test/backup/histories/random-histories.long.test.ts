@@ -7,9 +7,9 @@ import { readPlannedEntries } from '#backup/restore/planned-entries.ts';
 import { planRestore, type RestoreTarget } from '#backup/restore/target.ts';
 import type { BackupStore } from '#backup/store/backup-store.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
-import { CodedError } from '#errors.ts';
-import { isFullSize } from '#test/full-size.ts';
-import { fc } from '#test/seeded-fast-check.ts';
+import { CodedError } from '#base/errors.ts';
+import { isFullSize } from '#test/support/full-size.ts';
+import { fc } from '#test/support/seeded-fast-check.ts';
 import { createMemoryStore, SimulatedWriter, writesIn } from './simulated-writer.ts';
 
 const numRuns = isFullSize ? 10_000 : 400;

@@ -12,13 +12,13 @@ import {
   manifestNameOf,
 } from '#backup/store/object-names.ts';
 import { StoreWatch } from '#backup/watch/store-watch.ts';
-import { CodedError } from '#errors.ts';
-import { systemEffects } from '#io/effects.ts';
+import { CodedError } from '#base/errors.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { Alarms } from '#base/telemetry/alarms.ts';
+import { createLogger } from '#base/telemetry/logger.ts';
 import { noBytes } from '#protocol/protobuf.ts';
 import { type Entry, type EntryKind, logIndex, term } from '#raft/types.ts';
 import { type LeaderTask, type LeaderTaskOptions, LeaderTasks } from '#replication/leader-tasks.ts';
-import { Alarms } from '#telemetry/alarms.ts';
-import { createLogger } from '#telemetry/logger.ts';
 import { commandEntry } from '#test/db/support.ts';
 
 const cluster = '01234567';

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { Value } from '#protocol/command.ts';
 import type { TestStatement } from '#test/db/support.ts';
-import { isFullSize } from '#test/full-size.ts';
-import { fc } from '#test/seeded-fast-check.ts';
+import { isFullSize } from '#test/support/full-size.ts';
+import { fc } from '#test/support/seeded-fast-check.ts';
 import { fullTextIndexOf, Incident, withNumbers } from './support.ts';
 
 const numRuns = isFullSize ? 300 : 25;

@@ -4,7 +4,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { rowidLimit } from '#db/determinism/rowid-space.ts';
-import { recordedError } from '#sql/statement-text.ts';
+import { recordedError } from '#db/sql/statement-text.ts';
 import { stockade } from '#test/e2e/support/cluster.ts';
 import { examplesIn, Incident, shop, withNumbers } from './support.ts';
 

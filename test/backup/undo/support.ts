@@ -5,12 +5,12 @@ import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { readCatalog } from '#backup/store/catalog.ts';
 import { runUndo, type UndoChoice } from '#backup/undo/run-undo.ts';
+import { messageOf } from '#base/errors.ts';
 import { Upload } from '#db/load/upload.ts';
+import { quoteName } from '#db/sql/names.ts';
 import { noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { columnsOf, objectsOf, tablesOf } from '#db/sqlite/schema-objects.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { messageOf } from '#errors.ts';
-import { quoteName } from '#sql/names.ts';
 import { ArchivedDatabase, startSqlite } from '#test/backup/support.ts';
 import { stepsOf } from '#test/db/load/support.ts';
 import {

@@ -18,8 +18,8 @@ import {
   verifyProblems,
   workspaceWithNode,
 } from '#test/certs-tool/program-run.ts';
-import { authorityKeyUsage, oidServerAuth } from '#test/tls/der.ts';
-import { issueHostile, uriOf, urisOf } from '#test/tls/hostile-certificates.ts';
+import { authorityKeyUsage, oidServerAuth } from '#test/security/tls/der.ts';
+import { issueHostile, uriOf, urisOf } from '#test/security/tls/hostile-certificates.ts';
 
 test('verify reports problems with dates, chain, key and permissions', (context) => {
   const workspace = workspaceWithNode(context);

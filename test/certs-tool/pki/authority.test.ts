@@ -16,7 +16,13 @@ import {
   peerCa,
   temporaryDirectory,
 } from '#test/certs-tool/fixture.ts';
-import { createAuthority, issueHttps, issueNode, issueUser, pinOf } from '#test/tls/test-pki.ts';
+import {
+  createAuthority,
+  issueHttps,
+  issueNode,
+  issueUser,
+  pinOf,
+} from '#test/security/tls/test-pki.ts';
 
 const node = issueNode({
   authority: peerCa,

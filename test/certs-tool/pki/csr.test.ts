@@ -9,9 +9,10 @@ import {
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { CodedError } from '#base/errors.ts';
 import { createCsr, validateCsr } from '#certs-tool/pki/csr.ts';
 import type { Holder } from '#certs-tool/pki/holder.ts';
-import { CodedError } from '#errors.ts';
+import { newPrivateKey } from '#security/tls/build-certificate.ts';
 import {
   ada,
   cluster,
@@ -42,11 +43,10 @@ import {
   subjectAltName,
   tagged,
   taggedBytes,
-} from '#test/tls/der.ts';
-import { newPrivateKey } from '#tls/build-certificate.ts';
+} from '#test/security/tls/der.ts';
 import 'reflect-metadata';
 import * as peculiar from '@peculiar/x509';
-import { encodePem } from '#tls/certificate.ts';
+import { encodePem } from '#security/tls/certificate.ts';
 
 const holder: Holder = { kind: 'node', name: n1 };
 const ownUri = `spiffe://${cluster}/node/n1`;

@@ -4,10 +4,10 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import { connect, createServer, type SecureContextOptions, type TLSSocket } from 'node:tls';
-import { certificateUriOf } from '#identity/certificate-uri.ts';
-import { nodeNameFrom } from '#identity/names.ts';
+import { certificateUriOf } from '#base/identity/certificate-uri.ts';
+import { nodeNameFrom } from '#base/identity/names.ts';
 import { ada, cluster, n1 } from '#test/certs-tool/fixture.ts';
-import { createAuthority, issueHttps, issueNode, issueUser } from '#test/tls/test-pki.ts';
+import { createAuthority, issueHttps, issueNode, issueUser } from '#test/security/tls/test-pki.ts';
 
 const peerCa = createAuthority({ kind: 'peer', cluster });
 const clientCa = createAuthority({ kind: 'client', cluster });

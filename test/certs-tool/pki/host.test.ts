@@ -4,8 +4,8 @@ import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
 import { parseHosts } from '#certs-tool/pki/host.ts';
 import { clientCa, cluster, now } from '#test/certs-tool/fixture.ts';
-import { fc } from '#test/seeded-fast-check.ts';
-import { issueHttps } from '#test/tls/test-pki.ts';
+import { issueHttps } from '#test/security/tls/test-pki.ts';
+import { fc } from '#test/support/seeded-fast-check.ts';
 
 const normalize = (host: string): string | undefined => parseHosts([host])[0];
 

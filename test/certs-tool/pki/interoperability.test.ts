@@ -4,6 +4,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { foreignCertificate } from '#security/tls/self-signed-certificate.ts';
 import {
   ada,
   cluster,
@@ -12,8 +13,7 @@ import {
   openssl,
   temporaryDirectory,
 } from '#test/certs-tool/fixture.ts';
-import { createAuthority, issueHttps, issueNode, issueUser } from '#test/tls/test-pki.ts';
-import { foreignCertificate } from '#tls/self-signed-certificate.ts';
+import { createAuthority, issueHttps, issueNode, issueUser } from '#test/security/tls/test-pki.ts';
 import 'reflect-metadata';
 import * as peculiar from '@peculiar/x509';
 

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { createPrivateKey } from 'node:crypto';
 import { test } from 'node:test';
 import { isSealedKey, sealKey, unsealKey } from '#certs-tool/pki/sealed-key.ts';
-import { newPrivateKey } from '#tls/build-certificate.ts';
-import { encodePem } from '#tls/certificate.ts';
+import { newPrivateKey } from '#security/tls/build-certificate.ts';
+import { encodePem } from '#security/tls/certificate.ts';
 
 const passphrase = 'six random words are enough';
 const key = newPrivateKey();

@@ -1,12 +1,12 @@
 // Parsing and validation of the arguments of `init`, `admit` and `join`.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { durationIn } from '#base/command-line/parsers.ts';
+import { nodeNameFrom } from '#base/identity/names.ts';
 import { fingerprintOf } from '#cli/admission/confirmation.ts';
 import { nodeAddresses } from '#cli/admission/node-location.ts';
 import { formatMemberConfig } from '#cli/admission/prepare-first-node.ts';
-import { durationIn } from '#command-line/parsers.ts';
 import { parseConfig } from '#config/config.ts';
-import { nodeNameFrom } from '#identity/names.ts';
 
 test('a duration needs a unit and must be in range; the error gives the range', () => {
   const parse = durationIn('1s', '60m');

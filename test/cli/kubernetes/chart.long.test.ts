@@ -6,12 +6,12 @@ import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { loadAll } from 'js-yaml';
 import { readStoreSettings } from '#backup/store/open-store.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import { paths } from '#cli/kubernetes/paths.ts';
 import { copyOwnFiles } from '#cli/kubernetes/pod/sidecar.ts';
 import { parsePodConfigs } from '#cli/kubernetes/pod-config.ts';
 import { parseRelease } from '#cli/kubernetes/release.ts';
 import { listAt, valueAt } from '#cluster/discovery/discovery.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { temporaryDirectory } from '#test/certs-tool/fixture.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
 

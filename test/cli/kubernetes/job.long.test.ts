@@ -10,8 +10,8 @@ import { renewTokens, type UserTokens } from '#cli/kubernetes/job/tokens.ts';
 import { updateUsers } from '#cli/kubernetes/job/users.ts';
 import type { Release } from '#cli/kubernetes/release.ts';
 import { parseUsers } from '#cli/users/auth-file-edit.ts';
+import { dayMs } from '#security/tls/certificate-expiry.ts';
 import { temporaryDirectory } from '#test/certs-tool/fixture.ts';
-import { dayMs } from '#tls/certificate-expiry.ts';
 
 const release: Release = {
   name: 'db',

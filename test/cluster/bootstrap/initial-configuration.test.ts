@@ -1,6 +1,7 @@
 // Bootstrap decisions never create more than one cluster.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { nodeNameFrom } from '#base/identity/names.ts';
 import {
   decide,
   isReleased,
@@ -15,7 +16,6 @@ import {
   type Introduction,
 } from '#cluster/bootstrap/introduction.ts';
 import type { LocatedContact } from '#cluster/bootstrap/introduction-exchange.ts';
-import { nodeNameFrom } from '#identity/names.ts';
 
 const initialMember = (ordinal: number): InitialMember => ({
   name: `n${ordinal}`,

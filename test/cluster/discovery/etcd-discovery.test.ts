@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
+import { clusterIdFromBytes } from '#base/identity/names.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import { EtcdDiscovery } from '#cluster/discovery/etcd-discovery.ts';
 import { requestStore, type StoreAccess } from '#cluster/discovery/json-request.ts';
-import { clusterIdFromBytes } from '#identity/names.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { createAuthority } from '#test/tls/test-pki.ts';
+import { createAuthority } from '#test/security/tls/test-pki.ts';
 import { EtcdServer } from './etcd-server.ts';
 
 const needsEtcd = requires('etcd');

@@ -6,9 +6,9 @@ import { request } from 'node:https';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { clusterIdFromBytes } from '#identity/names.ts';
+import { clusterIdFromBytes } from '#base/identity/names.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
-import { createAuthority, issueHttps } from '#test/tls/test-pki.ts';
+import { createAuthority, issueHttps } from '#test/security/tls/test-pki.ts';
 
 const freePort = (): Promise<number> =>
   new Promise((resolve) => {

@@ -15,7 +15,7 @@ import {
   joinProofDigest,
 } from '#cluster/join/join-messages.ts';
 import { encodeUnchecked } from '#test/protocol/unchecked.ts';
-import { fc } from '#test/seeded-fast-check.ts';
+import { fc } from '#test/support/seeded-fast-check.ts';
 
 const request: JoinRequest = {
   cluster: '0'.repeat(32),

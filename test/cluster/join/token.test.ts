@@ -1,6 +1,7 @@
 // Encoding, parsing and expiry of join tokens.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { clusterIdFrom, nodeNameFrom } from '#base/identity/names.ts';
 import {
   decodeBase32,
   encodeBase32,
@@ -9,8 +10,7 @@ import {
   parseJoinToken,
   requireUnexpired,
 } from '#cluster/join/token.ts';
-import { clusterIdFrom, nodeNameFrom } from '#identity/names.ts';
-import { fc } from '#test/seeded-fast-check.ts';
+import { fc } from '#test/support/seeded-fast-check.ts';
 
 const token: JoinToken = {
   name: nodeNameFrom('n2-b'),

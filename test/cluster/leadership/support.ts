@@ -1,7 +1,8 @@
 // A leader whose transfers are recorded, and never complete.
+
+import { nodeNameFrom } from '#base/identity/names.ts';
 import { Leadership, type LeadershipOptions } from '#cluster/leadership/leadership.ts';
 import type { Ranking } from '#cluster/leadership/ranking.ts';
-import { nodeNameFrom } from '#identity/names.ts';
 import type { Raft } from '#raft/raft.ts';
 import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
 

@@ -2,14 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { CodedError } from '#base/errors.ts';
+import { nodeNameFrom, storeIdFrom } from '#base/identity/names.ts';
 import { Leadership } from '#cluster/leadership/leadership.ts';
 import { Members } from '#cluster/membership/members.ts';
 import { MembershipChanges } from '#cluster/membership/membership-changes.ts';
 import { withoutMember } from '#cluster/membership/membership-records.ts';
 import { RecordChanges } from '#cluster/membership/record-changes.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import { CodedError } from '#errors.ts';
-import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
 import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';
@@ -20,7 +20,7 @@ import { ClusterRecords } from '#replication/cluster-records.ts';
 import { idleSequencer, rankingOf } from '#test/cluster/leadership/support.ts';
 import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
 import { createDriver } from '#test/replication/events.ts';
-import { materialOf } from '#test/transport/nodes.ts';
+import { materialOf } from '#test/replication/transport/nodes.ts';
 
 const names = ['n1', 'n2', 'n3'];
 const [self, other, third] = names.map(nodeId);

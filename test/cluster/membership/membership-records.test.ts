@@ -1,7 +1,7 @@
 // Transformations of the cluster record and their errors.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { historyOf } from '#cdc/history.ts';
+import { historyOf } from '#cluster/cdc/history.ts';
 import {
   asVoter,
   withAddresses,

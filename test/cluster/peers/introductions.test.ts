@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { nodeNameFrom } from '#base/identity/names.ts';
 import { Members } from '#cluster/membership/members.ts';
 import { Introductions } from '#cluster/peers/introductions.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import { nodeNameFrom } from '#identity/names.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { type MemberRecord, noClusterRecord } from '#protocol/member.ts';
 import { logIndex } from '#raft/types.ts';

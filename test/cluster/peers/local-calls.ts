@@ -1,6 +1,7 @@
 // Peer calls between components in one process, through the real encoding and checks.
+
+import { nodeNameFrom } from '#base/identity/names.ts';
 import { PeerCalls } from '#cluster/peers/peer-calls.ts';
-import { nodeNameFrom } from '#identity/names.ts';
 
 /** Returns the calls of a node by its name. All nodes of one network reach each other. */
 export const createCallNetwork = (): ((name: string) => PeerCalls) => {

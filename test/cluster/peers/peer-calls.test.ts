@@ -1,8 +1,8 @@
 // Calls between nodes: their errors, and messages that do not match their schemas.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { CodedError } from '#base/errors.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import { CodedError } from '#errors.ts';
 import { createCallNetwork } from './local-calls.ts';
 
 const timeoutMs = 1000;

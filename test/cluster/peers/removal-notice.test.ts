@@ -1,9 +1,9 @@
 // When a node believes that it was removed.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { nodeNameFrom } from '#base/identity/names.ts';
 import { recoveredMessage, removedMessage } from '#cluster/membership/members.ts';
 import { RemovalNotices } from '#cluster/peers/removal-notice.ts';
-import { nodeNameFrom } from '#identity/names.ts';
 
 const self = nodeNameFrom('n1');
 const [a, b, c] = [nodeNameFrom('a'), nodeNameFrom('b'), nodeNameFrom('c')];

@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { nodeNameFrom, storeIdFrom } from '#base/identity/names.ts';
 import { EngineFingerprints, engineRefusal } from '#cluster/peers/sqlite-versions.ts';
-import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
-import type { PeerIdentity } from '#transport/transport.ts';
+import type { PeerIdentity } from '#replication/transport/transport.ts';
 
 const own = 'sqlite=3.54.1 source=aa options=bb arch=x64 floats=cc';
 

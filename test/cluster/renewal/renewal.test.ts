@@ -5,6 +5,11 @@ import { createPublicKey, sign, X509Certificate } from 'node:crypto';
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { blockingFiles } from '#base/configured-files/file-group.ts';
+import { nodeNameFrom, userNameFrom } from '#base/identity/names.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { createLogger } from '#base/telemetry/logger.ts';
 import { ClusterRenewal, throwIfAny } from '#certs-tool/ca/cluster-renewal.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { type RotationOptions, rotateAuthorities } from '#certs-tool/ca/rotation.ts';
@@ -19,18 +24,13 @@ import {
   type RenewalService,
   type Report,
 } from '#cluster/renewal/renewal-messages.ts';
-import { blockingFiles } from '#configured-files/file-group.ts';
-import { readDirectoryIdentity } from '#data-directory/node-files.ts';
-import { openHttpsMaterial, openPeerMaterial } from '#data-directory/tls-material.ts';
-import { nodeNameFrom, userNameFrom } from '#identity/names.ts';
-import { systemEffects } from '#io/effects.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { createLogger } from '#telemetry/logger.ts';
+import { readDirectoryIdentity } from '#config/data-directory/node-files.ts';
+import { openHttpsMaterial, openPeerMaterial } from '#config/data-directory/tls-material.ts';
+import { isStillTrusted, keyPinOf } from '#security/tls/certificate.ts';
+import { dayMs } from '#security/tls/certificate-expiry.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { opensslPki } from '#test/tls/openssl-pki.ts';
-import { createAuthority } from '#test/tls/test-pki.ts';
-import { isStillTrusted, keyPinOf } from '#tls/certificate.ts';
-import { dayMs } from '#tls/certificate-expiry.ts';
+import { opensslPki } from '#test/security/tls/openssl-pki.ts';
+import { createAuthority } from '#test/security/tls/test-pki.ts';
 
 const lifetimeMs = 365 * dayMs;
 const log = createLogger('error', 'json', { node: 'n1', part: 'node' });

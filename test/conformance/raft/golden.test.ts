@@ -10,8 +10,8 @@ import {
   leaveJoint,
   membersOf,
 } from '#raft/configuration.ts';
+import { type Progress, reconcileProgress } from '#raft/follower-progress.ts';
 import type { Membership, MembershipChange } from '#raft/membership.ts';
-import { type Progress, reconcileProgress } from '#raft/progress.ts';
 import { majorityValue, majorityVote, quorumValue, quorumVote } from '#raft/quorum.ts';
 import { logIndex, type NodeId, nodeId } from '#raft/types.ts';
 import { type GoldenCase, goldenCases } from './golden-file.ts';

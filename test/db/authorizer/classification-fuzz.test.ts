@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { constants, DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { statementRuleOf } from '#sql/statement-rules.ts';
-import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
-import { fc } from '#test/seeded-fast-check.ts';
+import { statementRuleOf } from '#db/sql/statement-rules.ts';
+import { type ParsedStatement, parseText } from '#db/sql/statement-text.ts';
+import { fc } from '#test/support/seeded-fast-check.ts';
 
 const schema = `CREATE TABLE t(id INTEGER PRIMARY KEY, a, b); CREATE TABLE u(a UNIQUE);
   CREATE VIEW v AS SELECT a FROM t; CREATE INDEX i ON t(a);`;

@@ -1,9 +1,9 @@
 // Names that could stop writers, make replicas differ or invalidate snapshots.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { CodedError } from '#base/errors.ts';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
-import { CodedError } from '#errors.ts';
 import {
   authorizeText,
   executeJson,

@@ -4,13 +4,13 @@ import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
+import { CodedError } from '#base/errors.ts';
 import { Authorizer } from '#db/authorizer/authorizer.ts';
 import { SchemaDb } from '#db/authorizer/schema-database.ts';
 import { openReader } from '#db/reader/sqlite-reader.ts';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
-import { CodedError } from '#errors.ts';
 import { effects, executeJson, queryJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 const tableCount = 600;

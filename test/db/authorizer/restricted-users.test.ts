@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import { TableRules } from '#auth/table-rules.ts';
 import { Authorizer } from '#db/authorizer/authorizer.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
+import { TableRules } from '#security/auth/table-rules.ts';
 
 const objectOf = (sql: string): SchemaObject => {
   const [, type = '', name = ''] = /(TABLE|VIEW|INDEX|TRIGGER) (\w+)/.exec(sql) ?? [];

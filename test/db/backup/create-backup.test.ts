@@ -5,15 +5,15 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
+import { CodedError } from '#base/errors.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import type { UnlinkedFile } from '#base/io/large-file.ts';
 import { verifyBackupFile } from '#db/backup/backup-state.ts';
 import { compactCopy } from '#db/backup/compact-copy.ts';
 import { createBackup } from '#db/backup/create-backup.ts';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { CodedError } from '#errors.ts';
-import { systemFiles } from '#io/file-system.ts';
-import type { UnlinkedFile } from '#io/large-file.ts';
 import { effects, execute, executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { assertSameContent, secretStoreId, writerWithEverything } from './support.ts';
 

@@ -1,8 +1,8 @@
 // A reference implementation of capture, which reads every table before and after an entry.
 
+import { systemFiles } from '#base/io/file-system.ts';
 import { type Engine, noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { systemFiles } from '#io/file-system.ts';
 
 const tablesSql = `SELECT l.name, s.sql, s.rootpage, (SELECT group_concat(
     CASE hidden WHEN 2 THEN '' ELSE name END, char(0)) FROM pragma_table_xinfo(l.name)),

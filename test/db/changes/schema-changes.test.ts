@@ -1,7 +1,7 @@
 // Capture across schema changes: reused pages, and cost limited to the affected tables.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type FileSystem, systemFiles } from '#io/file-system.ts';
+import { type FileSystem, systemFiles } from '#base/io/file-system.ts';
 import { drawFrom } from '../invariance/draw.ts';
 import { captureSettings, executeJson, temporaryDirectory, writerIn } from '../support.ts';
 import { storedEvents } from './events.ts';

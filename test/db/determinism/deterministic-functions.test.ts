@@ -4,10 +4,10 @@ import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
+import { codeCacheEnvironment } from '#base/io/code-cache.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
+import { functionRuleOf } from '#db/sql/functions.ts';
 import { noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts';
-import { codeCacheEnvironment } from '#io/code-cache.ts';
-import { functionRuleOf } from '#sql/functions.ts';
 import {
   entryTimeMs,
   executeJson,

@@ -4,13 +4,13 @@ import { execFileSync } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { Extension } from '#base/io/extension-list.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import { dumpSql } from '#db/backup/dump-sql.ts';
 import { convertFile } from '#db/load/convert-file.ts';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { type Engine, openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import type { Extension } from '#io/extension-list.ts';
-import { systemFiles } from '#io/file-system.ts';
 import type { Value } from '#protocol/command.ts';
 import { buildFromScript } from '#test/db/load/support.ts';
 import {

@@ -4,10 +4,10 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
-import { TableRules } from '#auth/table-rules.ts';
 import { verifyBackupFile } from '#db/backup/backup-state.ts';
-import { parameterize } from '#sql/parameterize.ts';
-import { parseText } from '#sql/statement-text.ts';
+import { parameterize } from '#db/sql/parameterize.ts';
+import { parseText } from '#db/sql/statement-text.ts';
+import { TableRules } from '#security/auth/table-rules.ts';
 import { authorizeText, queryJson, temporaryDirectory } from '#test/db/support.ts';
 import { openDatabase } from './support.ts';
 

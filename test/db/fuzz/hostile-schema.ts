@@ -1,5 +1,5 @@
 // Generates DDL and writes from a small set of conflicting names.
-import { quoteName } from '#sql/names.ts';
+import { quoteName } from '#db/sql/names.ts';
 import type { Draw } from '../invariance/draw.ts';
 
 const words = (text: string): readonly string[] => text.split(' ');

@@ -6,12 +6,12 @@ import { constants, DatabaseSync } from 'node:sqlite';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { syncCheckTriggers, watchCheckTriggers } from '#db/determinism/rowid-space.ts';
 import { openReader, type Reader } from '#db/reader/sqlite-reader.ts';
+import { type ParsedStatement, parseText } from '#db/sql/statement-text.ts';
 import { nullBindings } from '#db/sqlite/bind-parameters.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { isMachineError } from '#db/sqlite/machine-errors.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
-import { type ParsedStatement, parseText } from '#sql/statement-text.ts';
 import { commandEntry, effects } from '../support.ts';
 
 /** The schema that generated texts refer to. */

@@ -1,5 +1,6 @@
 // Two replicas fed through the authorizer, and the checks that any allowed schema must pass.
 import assert from 'node:assert/strict';
+import { CodedError } from '#base/errors.ts';
 import { verifyBackupFile } from '#db/backup/backup-state.ts';
 import { createBackup } from '#db/backup/create-backup.ts';
 import { dumpSql } from '#db/backup/dump-sql.ts';
@@ -9,7 +10,6 @@ import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { hasRowids, tablesOf } from '#db/sqlite/schema-objects.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import type { Writer } from '#db/writer/writer.ts';
-import { CodedError } from '#errors.ts';
 import {
   bytesOf,
   cluster,

@@ -1,8 +1,8 @@
 // Serializes a database for comparison, including rowids, shadow tables, statistics and metadata.
 
+import { systemFiles } from '#base/io/file-system.ts';
 import { type Engine, noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { systemFiles } from '#io/file-system.ts';
 
 const tablesSql = `SELECT name, wr FROM pragma_table_list
   WHERE schema = 'main' AND type <> 'view' ORDER BY name`;

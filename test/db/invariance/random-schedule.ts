@@ -2,10 +2,10 @@
 // interruptions.
 
 import assert from 'node:assert/strict';
+import type { Clock } from '#base/io/clock.ts';
 import type { CaptureSettings } from '#db/changes/open-capture.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { AppliedBatch, CommittedEntry, Writer } from '#db/writer/writer.ts';
-import type { Clock } from '#io/clock.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { type Outcome, renderBits } from '#protocol/outcome.ts';
 import { decodeProposal } from '#protocol/proposal.ts';

@@ -4,7 +4,7 @@ import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import type { CommittedEntry } from '#db/writer/writer.ts';
-import { testProgramOptions } from '#test/programs.ts';
+import { testProgramOptions } from '#test/support/programs.ts';
 import type { AuthorizedLog } from './authorized-log.ts';
 import type { Draw } from './draw.ts';
 import { drawBatches, type ScheduledBatch } from './random-schedule.ts';

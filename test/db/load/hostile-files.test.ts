@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { gunzipSync } from 'node:zlib';
 import Database from 'better-sqlite3';
+import { CodedError } from '#base/errors.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import { convertFile } from '#db/load/convert-file.ts';
-import { CodedError } from '#errors.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { executeJson, temporaryDirectory, writerIn } from '../support.ts';
 import { applySteps, convertedBytes, fileOf, fileWith, stepsOf } from './support.ts';
 

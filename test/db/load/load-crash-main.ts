@@ -2,12 +2,12 @@
 //
 //  node load-crash-main.ts DIRECTORY ENTRY KILL-BEFORE
 import { readFileSync } from 'node:fs';
+import { systemClock } from '#base/io/clock.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { cryptoRandom } from '#base/io/random.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { CommittedEntry } from '#db/writer/writer.ts';
-import { systemClock } from '#io/clock.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
-import { createCrashingFileSystem } from '#test/crashing-file-system.ts';
+import { createCrashingFileSystem } from '#test/support/crashing-file-system.ts';
 
 const [directory = '', entryPath = '', killBefore = ''] = process.argv.slice(2);
 const { data, ...entry } = JSON.parse(readFileSync(entryPath, 'utf8')) as Omit<

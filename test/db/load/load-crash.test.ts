@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { openReader } from '#db/reader/sqlite-reader.ts';
-import { testProgramOptions } from '#test/programs.ts';
+import { testProgramOptions } from '#test/support/programs.ts';
 import { effects, executeJson, temporaryDirectory, writerIn } from '../support.ts';
 import { applySteps, convertedBytes, fileOf, stepEntry, stepsOf } from './support.ts';
 

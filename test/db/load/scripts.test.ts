@@ -5,13 +5,13 @@ import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { systemFiles } from '#base/io/file-system.ts';
 import { dumpSql } from '#db/backup/dump-sql.ts';
 import { convertFile } from '#db/load/convert-file.ts';
 import { planScript } from '#db/load/plan-script.ts';
 import { readScript } from '#db/load/read-script.ts';
 import { type Engine, noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { buildFromScript, fileOf } from './support.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'stockade-dump-'));

@@ -4,12 +4,12 @@ import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import Database from 'better-sqlite3';
+import { systemFiles } from '#base/io/file-system.ts';
 import { convertFile } from '#db/load/convert-file.ts';
 import { planScript } from '#db/load/plan-script.ts';
 import { readScript } from '#db/load/read-script.ts';
 import { runScript } from '#db/load/run-script.ts';
 import type { CommittedEntry, Writer } from '#db/writer/writer.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
 import {

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { type TestContext, test } from 'node:test';
 import type { ContentHash } from '#db/reader/reply-schemas.ts';
+import { startReaderProcess } from '#db/workers/reader/reader-process.ts';
 import type { CommittedEntry } from '#db/writer/writer.ts';
 import {
   commandEntry,
@@ -13,7 +14,6 @@ import {
   temporaryDirectory,
   writerIn,
 } from '#test/db/support.ts';
-import { startReaderProcess } from '#workers/reader/reader-process.ts';
 
 /** Executes each statement as a separate command and hashes the database. */
 const hashAfter = (t: TestContext, statements: readonly TestStatement[]): ContentHash => {

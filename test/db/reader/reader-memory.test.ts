@@ -1,4 +1,4 @@
-// The bound of the text cache. test/workers measures the memory of whole processes.
+// The bound of the text cache. test/db/workers measures the memory of whole processes.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { openEngine } from '#db/sqlite/connection.ts';

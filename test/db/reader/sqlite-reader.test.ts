@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { CodedError } from '#base/errors.ts';
 import { openReader, type Reader } from '#db/reader/sqlite-reader.ts';
 import { currentDatabaseFiles, prepareDatabaseFiles } from '#db/storage/database-files.ts';
 import { openQueryConnection, type QueryConnection } from '#db/storage/query-connection.ts';
 import type { Writer } from '#db/writer/writer.ts';
-import { CodedError } from '#errors.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import {
   authorizeText,

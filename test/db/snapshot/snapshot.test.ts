@@ -15,6 +15,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib';
 import Database from 'better-sqlite3';
+import { systemFiles } from '#base/io/file-system.ts';
 import { createSnapshot } from '#db/snapshot/create-snapshot.ts';
 import { IncomingSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
@@ -25,7 +26,6 @@ import {
   planToKeepDiverged,
 } from '#db/storage/generations.ts';
 import { writeQuarantine } from '#db/storage/quarantine-mark.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import {
   effects,

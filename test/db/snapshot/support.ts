@@ -3,14 +3,14 @@
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { CodedError } from '#base/errors.ts';
+import { type FileSystem, systemFiles } from '#base/io/file-system.ts';
 import { type CreatedSnapshot, createSnapshot } from '#db/snapshot/create-snapshot.ts';
 import { IncomingSnapshot, type ReceivedSnapshot } from '#db/snapshot/receive-snapshot.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import { addReceivedGeneration } from '#db/storage/generations.ts';
 import type { WriterOptions } from '#db/writer/open-writer.ts';
 import type { Writer } from '#db/writer/writer.ts';
-import { CodedError } from '#errors.ts';
-import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { noClusterRecord } from '#protocol/member.ts';

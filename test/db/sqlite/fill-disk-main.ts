@@ -1,7 +1,7 @@
 // Applies batches of ten inserts until the writer fails, then prints the code and applied index.
 
+import { CodedError } from '#base/errors.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
-import { CodedError } from '#errors.ts';
 import { commandEntry, effects } from '#test/db/support.ts';
 
 const writer = openWriter({ dataDirectory: process.argv[2] ?? '', ...effects });

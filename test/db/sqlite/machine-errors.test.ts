@@ -4,13 +4,13 @@ import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import type { CodedError } from '#base/errors.ts';
+import { codeCacheEnvironment } from '#base/io/code-cache.ts';
+import { spawnChild } from '#base/ipc/child.ts';
+import { createLogger } from '#base/telemetry/logger.ts';
 import { isMachineError } from '#db/sqlite/machine-errors.ts';
-import type { CodedError } from '#errors.ts';
-import { codeCacheEnvironment } from '#io/code-cache.ts';
-import { spawnChild } from '#ipc/child.ts';
-import { createLogger } from '#telemetry/logger.ts';
+import { WriterProcess } from '#db/workers/writer/writer-process.ts';
 import { commandEntry, executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
-import { WriterProcess } from '#workers/writer/writer-process.ts';
 
 test('the extended result code separates machine errors from statement errors', () => {
   const machine = [
@@ -75,7 +75,7 @@ test('a disk error stops the writer after the last entry that fits', (t) => {
 test('after a disk error the writer reports the entry and the cause, even with more entries queued', async (t) => {
   const directory = temporaryDirectory(t);
   const child = spawnChild({
-    file: fileURLToPath(import.meta.resolve('#workers/writer/writer-main.ts')),
+    file: fileURLToPath(import.meta.resolve('#db/workers/writer/writer-main.ts')),
     execArguments: [],
     title: 'stockade-writer',
     takesHandle: false,

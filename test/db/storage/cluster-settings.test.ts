@@ -1,15 +1,15 @@
 // Cluster settings are stored in every database, and a node that disagrees does not start.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { CodedError } from '#base/errors.ts';
+import { createLogger } from '#base/telemetry/logger.ts';
 import { settingsIn, withSettings } from '#db/storage/cluster-settings.ts';
+import { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import type { CommittedEntry } from '#db/writer/writer.ts';
-import { CodedError } from '#errors.ts';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { noClusterRecord } from '#protocol/member.ts';
-import { createLogger } from '#telemetry/logger.ts';
 import { executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
-import { WriterSupervisor } from '#workers/writer/writer-supervisor.ts';
 
 const members = encodeClusterRecord({
   ...noClusterRecord,

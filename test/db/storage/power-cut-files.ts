@@ -2,8 +2,8 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { TestContext } from 'node:test';
+import { type FileSystem, systemFiles } from '#base/io/file-system.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { type FileSystem, systemFiles } from '#io/file-system.ts';
 import { temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 /** The two files that a power failure may leave incomplete. */

@@ -5,10 +5,11 @@
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
+import { systemFiles } from '#base/io/file-system.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import type { CommittedEntry, Writer } from '#db/writer/writer.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { type Entry, logIndex, term } from '#raft/types.ts';
+import { seededRandom } from '#test/base/io/seeded-random.ts';
 import { effects, requestOf, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import {
   assertEachOnce,
@@ -16,9 +17,8 @@ import {
   countedEntries,
   inspectDatabase,
 } from '#test/db/writer/counted-log.ts';
-import { seededRandom } from '#test/io/seeded-random.ts';
-import { SimulatedDisk } from '#test/log/simulated-disk.ts';
-import { openSimulatedLog, readAllEntries } from '#test/log/simulated-log.ts';
+import { SimulatedDisk } from '#test/replication/raft-log/simulated-disk.ts';
+import { openSimulatedLog, readAllEntries } from '#test/replication/raft-log/simulated-log.ts';
 import {
   afterPowerCut,
   createRandom,

@@ -1,9 +1,9 @@
 // Opens copies of a real database in which any sector written since the last sync may be lost.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { systemFiles } from '#base/io/file-system.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import type { Writer } from '#db/writer/writer.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { commandEntry, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import {
   appliedIn,

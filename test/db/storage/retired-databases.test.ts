@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { linkSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import type { FileSystem } from '#base/io/file-system.ts';
 import { openReader } from '#db/reader/sqlite-reader.ts';
 import { currentDatabaseFiles, generationsDirectory } from '#db/storage/database-files.ts';
-import type { FileSystem } from '#io/file-system.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
 import {

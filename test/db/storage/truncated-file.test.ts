@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { copyFileSync, renameSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { systemFiles } from '#base/io/file-system.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { systemFiles } from '#io/file-system.ts';
 import {
   executeJson,
   queryJson,

@@ -1,7 +1,7 @@
 // 'now' is the leader's wall clock. Expiry follows cluster time, which no jump of that clock moves.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { idempotencyRetentionMs } from '#limits.ts';
+import { idempotencyRetentionMs } from '#base/limits.ts';
 import { encodeLoadStep, loadExpiryMs } from '#protocol/load-step.ts';
 import {
   dataOf,

@@ -2,9 +2,9 @@
 // outcome chain.
 import assert from 'node:assert/strict';
 import Database from 'better-sqlite3';
+import { systemFiles } from '#base/io/file-system.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import type { CommittedEntry } from '#db/writer/writer.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { commandEntry } from '#test/db/support.ts';
 
 const insert = 'INSERT INTO counted(entry) VALUES(?)';

@@ -1,7 +1,7 @@
 // A minimal node for the test to kill. It starts a writer process, sends it the counted log in
 // several frames, and reports the writer's process id.
-import { createLogger } from '#telemetry/logger.ts';
-import { WriterProcess } from '#workers/writer/writer-process.ts';
+import { createLogger } from '#base/telemetry/logger.ts';
+import { WriterProcess } from '#db/workers/writer/writer-process.ts';
 import { countedEntries } from './counted-log.ts';
 
 const directory = process.argv[2] ?? '';

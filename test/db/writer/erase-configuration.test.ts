@@ -20,7 +20,7 @@ import {
   temporaryDirectory,
   writerIn,
 } from '#test/db/support.ts';
-import { filesWith } from '#test/secret-files.ts';
+import { filesWith } from '#test/support/secret-files.ts';
 
 process.umask(0o077);
 

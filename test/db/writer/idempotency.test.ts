@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
-import type { Writer } from '#db/writer/writer.ts';
 import {
   idempotencyKeysPerUserMax,
   idempotencyResultBytesPerUserMax,
   idempotencyRetentionMs,
-} from '#limits.ts';
+} from '#base/limits.ts';
+import type { Writer } from '#db/writer/writer.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import {
   type CommandOptions,

@@ -1,7 +1,7 @@
 // Interactive transactions hold the leader's writer and commit as one entry.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { idempotencyRetentionMs, payloadBytesMax } from '#limits.ts';
+import { idempotencyRetentionMs, payloadBytesMax } from '#base/limits.ts';
 import { contentIn } from '../invariance/database-content.ts';
 import { interactiveOf, ManualClock } from '../support.ts';
 import { petsSchema, Replicas, rebuildOwner } from './support.ts';

@@ -4,8 +4,8 @@ import { mkdtempSync, readFileSync } from 'node:fs';
 import { registerHooks } from 'node:module';
 import { join } from 'node:path';
 import { deserialize, serialize } from 'node:v8';
+import { systemEffects } from '#base/io/effects.ts';
 import type { CommittedEntry } from '#db/writer/writer.ts';
-import { systemEffects } from '#io/effects.ts';
 
 registerHooks({
   resolve: (specifier, context, next) =>

@@ -4,9 +4,9 @@ import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { deserialize, serialize } from 'node:v8';
+import { codeCacheEnvironment } from '#base/io/code-cache.ts';
 import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
 import type { AppliedBatch, CommittedEntry, RequestResult, Writer } from '#db/writer/writer.ts';
-import { codeCacheEnvironment } from '#io/code-cache.ts';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { contentIn } from '../invariance/database-content.ts';
 import {

@@ -5,11 +5,11 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { CodedError } from '#errors.ts';
-import { createLogger } from '#telemetry/logger.ts';
+import { CodedError } from '#base/errors.ts';
+import { createLogger } from '#base/telemetry/logger.ts';
+import { WriterProcess } from '#db/workers/writer/writer-process.ts';
 import { commandEntry, temporaryDirectory, writerIn } from '#test/db/support.ts';
-import { testProgramOptions } from '#test/programs.ts';
-import { WriterProcess } from '#workers/writer/writer-process.ts';
+import { testProgramOptions } from '#test/support/programs.ts';
 import {
   appliedIn,
   assertEachOnce,

@@ -6,11 +6,13 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
+import { nodeNameFrom, storeIdFrom } from '#base/identity/names.ts';
 import { openJoinListener } from '#cluster/join/join-listener.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
 import { formatJoinToken, type JoinToken, parseJoinToken } from '#cluster/join/token.ts';
-import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
+import { encodePem } from '#security/tls/certificate.ts';
+import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import { eventually, steadyElectionMs, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster, type FormedStatus } from '#test/e2e/support/formed-cluster.ts';
 import {
@@ -20,6 +22,7 @@ import {
   signClaim,
 } from '#test/e2e/support/hostile-joining-node.ts';
 import type { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { allowEverything, openTransport } from '#test/replication/transport/nodes.ts';
 import {
   authorityConstraints,
   type DerValue,
@@ -33,11 +36,8 @@ import {
   smallInteger,
   subjectAltName,
   tagged,
-} from '#test/tls/der.ts';
-import { createAuthority, issueNode } from '#test/tls/test-pki.ts';
-import { allowEverything, openTransport } from '#test/transport/nodes.ts';
-import { encodePem } from '#tls/certificate.ts';
-import type { PeerMaterial } from '#tls/tls-options.ts';
+} from '#test/security/tls/der.ts';
+import { createAuthority, issueNode } from '#test/security/tls/test-pki.ts';
 import { floodJoinListener } from './join-flood.ts';
 
 /** A busy machine causes no election, so a test may count any election as a failure. */

@@ -18,7 +18,7 @@ import { promisify } from 'node:util';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { type CommandResult, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import { certsProgram } from '#test/programs.ts';
+import { certsProgram } from '#test/support/programs.ts';
 
 let cluster: FormedCluster;
 let id = '';

@@ -9,7 +9,7 @@ import { promisify } from 'node:util';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
-import { stockadeProgram } from '#test/programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 
 const guide = readFileSync(new URL('../../../docs/guides/production.md', import.meta.url), 'utf8');
 

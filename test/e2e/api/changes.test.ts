@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { openSink, type Sink, type SinkMessage } from '#test/cdc/sink.ts';
+import { openSink, type Sink, type SinkMessage } from '#test/cluster/cdc/sink.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { ClientPace } from '#test/e2e/support/client-pace.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';

@@ -7,14 +7,14 @@ import type { IncomingMessage } from 'node:http';
 import { request } from 'node:https';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
-import { systemFiles } from '#io/file-system.ts';
-import { residentBytesOf } from '#io/proc.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { residentBytesOf } from '#base/io/proc.ts';
+import { readWalBytes } from '#db/workers/writer/wal-watch.ts';
 import { Cluster, eventually, steadyElectionMs, timeoutMs } from '#test/e2e/support/cluster.ts';
 import { processTreeOf } from '#test/e2e/support/process-tree.ts';
 import { newUser, runningAt, setUsers, type TestUser } from '#test/e2e/support/token-users.ts';
 import { execute } from '#test/http/hrana/client.ts';
 import { rowsSql } from '#test/http/service/server-pair.ts';
-import { readWalBytes } from '#workers/writer/wal-watch.ts';
 
 const mib = 1024 * 1024;
 const resultMib = Number(process.env['STOCKADE_RESULT_MIB'] ?? 128);

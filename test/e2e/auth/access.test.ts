@@ -1,11 +1,11 @@
 // Authentication and permissions on every route, including requests that a follower forwards, and
-// a short password-guessing attack with tools/guess.ts.
+// a short password-guessing attack with tools/traffic/guess.ts.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { hashPassword } from '#auth/hash-password.ts';
+import { hashPassword } from '#security/auth/hash-password.ts';
 import { Cluster, eventually, retryDuringElection, timeoutMs } from '#test/e2e/support/cluster.ts';
 import type { RequestOptions } from '#test/e2e/support/request.ts';
 
@@ -165,7 +165,7 @@ test('HOST-01 a node rejects requests for a host that is not its own', async () 
   assert.match(response.text, /http\.allowHosts/);
 });
 
-const guessProgram = fileURLToPath(new URL('../../../tools/guess.ts', import.meta.url));
+const guessProgram = fileURLToPath(new URL('../../../tools/traffic/guess.ts', import.meta.url));
 
 interface GuessReport {
   readonly guesses: number;

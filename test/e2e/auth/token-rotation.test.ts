@@ -1,7 +1,7 @@
 // Tokens come and go under open transactions, at the leader and through a follower.
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { withTimeout } from '#io/timers.ts';
+import { withTimeout } from '#base/io/timers.ts';
 import { type Cluster, stockade } from '#test/e2e/support/cluster.ts';
 import { startPatientCluster } from '#test/e2e/support/token-users.ts';
 

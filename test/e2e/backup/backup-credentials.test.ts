@@ -7,16 +7,16 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { bcryptCostMin } from '#auth/credentials.ts';
 import { credentialEnvironment } from '#backup/store/open-store.ts';
+import { systemEffects } from '#base/io/effects.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
-import { systemEffects } from '#io/effects.ts';
+import { bcryptCostMin } from '#security/auth/credentials.ts';
 import { startProxy } from '#test/backup/store/connect-proxy.ts';
 import { S3Server } from '#test/backup/store/s3-server.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
-import { stockadeProgram } from '#test/programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 
 test('backup processes inherit only the variables of the credential chain', () => {
   const inherited = { AWS_PROFILE: 'backup', HOME: '/home/stockade', PATH: '/bin', no_proxy: 'a' };

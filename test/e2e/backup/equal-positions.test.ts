@@ -4,7 +4,7 @@ import { type TestContext, test } from 'node:test';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
 import { stockade } from '#test/e2e/support/cluster.ts';
 import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
-import { stockadeProgram } from '#test/programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 import { SingleNode } from './single-node.ts';
 import { restoreRows, storeKinds } from './stores.ts';
 

@@ -18,10 +18,10 @@ import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { type TestContext, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { systemFiles } from '#base/io/file-system.ts';
+import { readProcFile, treeMemoryOf } from '#base/io/proc.ts';
+import { runtimeEnvironment, runtimeOptions, smallYoungGeneration } from '#base/ipc/child.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { readProcFile, treeMemoryOf } from '#io/proc.ts';
-import { runtimeEnvironment, runtimeOptions, smallYoungGeneration } from '#ipc/child.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import {
   Cluster,
@@ -31,8 +31,8 @@ import {
 } from '#test/e2e/support/cluster.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { newUser, setUsers } from '#test/e2e/support/token-users.ts';
-import { isFullSize } from '#test/full-size.ts';
-import { stockadeProgram } from '#test/programs.ts';
+import { isFullSize } from '#test/support/full-size.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 
 const mib = 2 ** 20;
 const sizesMb = (process.env['STOCKADE_DATABASE_MB'] ?? (isFullSize ? '60,600' : '8')).split(',');

@@ -5,7 +5,7 @@ import { Agent } from 'node:https';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
-import { idOfToken } from '#auth/credentials.ts';
+import { idOfToken } from '#security/auth/credentials.ts';
 import { withNumbers } from '#test/backup/undo/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';

@@ -19,7 +19,7 @@ import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { joins, tables, totalRows } from './chinook-queries.ts';
 
 const script = join(import.meta.dirname, '../../data/chinook/Chinook_Sqlite.sql');
-const loader = join(import.meta.dirname, '../../../tools/load-sql.ts');
+const loader = join(import.meta.dirname, '../../../tools/traffic/load-sql.ts');
 
 let cluster: Cluster;
 

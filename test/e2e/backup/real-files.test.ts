@@ -8,11 +8,11 @@ import { DatabaseSync } from 'node:sqlite';
 import { after, before, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
+import { systemFiles } from '#base/io/file-system.ts';
+import { loadRequestStatementsMax } from '#base/limits.ts';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { loadRequestStatementsMax } from '#limits.ts';
 import {
   Cluster,
   eventually,

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import type { RunningCommand } from '#test/e2e/support/running-command.ts';
-import { isFullSize } from '#test/full-size.ts';
+import { isFullSize } from '#test/support/full-size.ts';
 import {
   assertNoCluster,
   assertOneCluster,

@@ -4,7 +4,7 @@ import { chmodSync, cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { freePortBase } from '#test/e2e/support/cluster.ts';
-import { isFullSize } from '#test/full-size.ts';
+import { isFullSize } from '#test/support/full-size.ts';
 import {
   assertNoCluster,
   indexesBelow,

@@ -11,11 +11,11 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { bcryptCostMin } from '#auth/credentials.ts';
+import { systemEffects } from '#base/io/effects.ts';
 import { readTargetConfig } from '#cli/node-config.ts';
 import { findTarget, foundTarget } from '#cli/target.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
-import { systemEffects } from '#io/effects.ts';
+import { bcryptCostMin } from '#security/auth/credentials.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
 import { stockade } from '#test/e2e/support/cluster.ts';

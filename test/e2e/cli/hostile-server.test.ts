@@ -12,8 +12,8 @@ import { cluster } from '#test/certs-tool/fixture.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { stockade } from '#test/e2e/support/cluster.ts';
-import { stockadeProgram } from '#test/programs.ts';
-import { createAuthority, issueHttps } from '#test/tls/test-pki.ts';
+import { createAuthority, issueHttps } from '#test/security/tls/test-pki.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 
 const hostile = 'a\u001b]0;title\u0007\u009b2J\u202e\rz';
 const escaped = String.raw`a\u001b]0;title\u0007\u009b2J\u202e\u000dz`;

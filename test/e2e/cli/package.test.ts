@@ -14,12 +14,12 @@ import {
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
+import { version } from '#base/version.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { Cluster, eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
-import { isFullSize } from '#test/full-size.ts';
+import { isFullSize } from '#test/support/full-size.ts';
 import { pretendVersion } from '#test/tools/pretend.ts';
-import { version } from '#version.ts';
-import { fetchPackage } from '../../../tools/fetch-package.mjs';
+import { fetchPackage } from '../../../tools/launcher/fetch-package.mjs';
 
 const root = join(import.meta.dirname, '..', '..', '..');
 const packager = join(root, 'tools', 'package', 'main.mjs');

@@ -23,7 +23,7 @@ import {
   stockade,
   timeoutMs,
 } from '#test/e2e/support/cluster.ts';
-import { stockadeProgram } from '#test/programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 import { pretendPlatform, pretendVersion, withoutExecve } from '#test/tools/pretend.ts';
 
 const root = join(import.meta.dirname, '..', '..', '..');
@@ -81,7 +81,7 @@ test('run refuses an older Node.js, and serves with a warning on a newer one', a
 });
 
 test('on Windows, the launchers stop with one sentence', () => {
-  for (const file of ['stockade.mjs', 'run.mjs', 'platform.mjs']) {
+  for (const file of ['stockade.mjs', 'run.mjs', 'launcher/platform.mjs']) {
     const args = [pretendPlatform('win32'), join(root, 'tools', file)];
     const { status, stderr } = spawnSync(process.execPath, args, asText);
     assert.equal(stderr, 'stockade: Windows is not supported: use WSL 2 or a Linux container.\n');

@@ -15,9 +15,9 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
+import { version } from '#base/version.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually, removeDirectory } from '#test/e2e/support/cluster.ts';
-import { version } from '#version.ts';
 
 const root = join(import.meta.dirname, '..', '..', '..');
 const directory = mkdtempSync(join(tmpdir(), 'stockade-archive-'));

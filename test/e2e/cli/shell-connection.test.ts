@@ -17,7 +17,7 @@ import { after, before, type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
-import { stockadeProgram } from '#test/programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 import { type ShellScript, shellScripts } from './shell-scripts.ts';
 
 /** No time limit may end a transaction on a slow machine. */

@@ -8,11 +8,11 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { after, before, type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
+import { statementBytesMax } from '#base/limits.ts';
 import { resolveConnection } from '#cli/client/connection-options.ts';
-import { statementBytesMax } from '#limits.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { stockadeProgram } from '#test/programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 
 let cluster: Cluster;
 let directory: string;

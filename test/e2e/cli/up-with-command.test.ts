@@ -13,7 +13,7 @@ import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { eventually, freePortBase, removeDirectory, stockade } from '#test/e2e/support/cluster.ts';
 import { processTreeOf } from '#test/e2e/support/process-tree.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
-import { stockadeProgram } from '#test/programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 
 const parent = mkdtempSync(join(tmpdir(), 'stockade-up-'));
 after(() => removeDirectory(parent));

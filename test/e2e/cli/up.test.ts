@@ -20,7 +20,7 @@ import {
 } from '#test/e2e/support/cluster.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
 import { admitAndJoin } from '#test/e2e/support/running-command.ts';
-import { certsProgram } from '#test/programs.ts';
+import { certsProgram } from '#test/support/programs.ts';
 
 const shell = (command: string): Promise<{ stdout: string }> =>
   promisify(execFile)('/bin/sh', ['-c', command], { timeout: timeoutMs });

@@ -7,8 +7,8 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { after, before, type TestContext, test } from 'node:test';
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
-import type { ClusterOverview } from '#json/cluster-overview.ts';
-import type { StatementList } from '#json/statement-statistics.ts';
+import type { ClusterOverview } from '#base/json/cluster-overview.ts';
+import type { StatementList } from '#base/json/statement-statistics.ts';
 import {
   button,
   launchBrowser,

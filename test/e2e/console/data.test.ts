@@ -24,7 +24,7 @@ import {
   startPatientCluster,
   type TestUser,
 } from '#test/e2e/support/token-users.ts';
-import { isFullSize } from '#test/full-size.ts';
+import { isFullSize } from '#test/support/full-size.ts';
 import {
   applyEdit,
   assertAccessible,

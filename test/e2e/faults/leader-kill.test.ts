@@ -6,7 +6,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { ClientPace } from '#test/e2e/support/client-pace.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
-import { isFullSize } from '#test/full-size.ts';
+import { isFullSize } from '#test/support/full-size.ts';
 import { sendKeyed, sendUntilResponse } from './keyed-writes.ts';
 
 /**

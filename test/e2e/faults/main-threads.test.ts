@@ -20,7 +20,7 @@ import type { MatchedCall } from '#test/e2e/support/file-faults.ts';
 import { startWithOutsidePaths } from '#test/e2e/support/outside-paths.ts';
 import { childOf, hasTitle, processTreeOf } from '#test/e2e/support/process-tree.ts';
 import { writerPid } from '#test/e2e/support/writes.ts';
-import { isFullSize } from '#test/full-size.ts';
+import { isFullSize } from '#test/support/full-size.ts';
 
 const program = resolve(import.meta.dirname, '../../..');
 

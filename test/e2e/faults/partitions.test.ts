@@ -8,7 +8,7 @@ import { eventually, unconfirmedReadErrors } from '#test/e2e/support/cluster.ts'
 import { canIdentifyPeers } from '#test/e2e/support/peer-proxy.ts';
 import { type ProxiedCluster, startProxiedCluster } from '#test/e2e/support/proxied-cluster.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
-import { isFullSize } from '#test/full-size.ts';
+import { isFullSize } from '#test/support/full-size.ts';
 
 const rounds = Number(process.env['STOCKADE_PARTITION_ROUNDS'] ?? (isFullSize ? 2 : 1));
 

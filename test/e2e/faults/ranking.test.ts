@@ -14,7 +14,7 @@ import {
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { PeerProxy } from '#test/e2e/support/peer-proxy.ts';
-import { fillDisk, mountSmallDisk } from '#test/small-disk.ts';
+import { fillDisk, mountSmallDisk } from '#test/support/small-disk.ts';
 
 const mib = 1024 * 1024;
 const steady = `raft:\n  electionMs: ${steadyElectionMs}\n`;

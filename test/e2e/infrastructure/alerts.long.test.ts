@@ -8,8 +8,8 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { dump } from 'js-yaml';
-import { parseYaml } from '#io/yaml-text.ts';
-import { openSink } from '#test/cdc/sink.ts';
+import { parseYaml } from '#base/io/yaml-text.ts';
+import { openSink } from '#test/cluster/cdc/sink.ts';
 import {
   Cluster,
   eventually,
@@ -18,7 +18,7 @@ import {
   stockade,
 } from '#test/e2e/support/cluster.ts';
 import { killAndWait, killPid } from '#test/e2e/support/run-node.ts';
-import { mountSmallDisk } from '#test/small-disk.ts';
+import { mountSmallDisk } from '#test/support/small-disk.ts';
 import { requires, skipOutsideCi } from './programs.ts';
 
 const mib = 1024 * 1024;

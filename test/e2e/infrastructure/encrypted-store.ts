@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { type CreateBucketRequest, S3 } from '@aws-sdk/client-s3';
 import { openStore, readStoreSettings } from '#backup/store/open-store.ts';
-import { systemFiles } from '#io/file-system.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import { eventually, freePortBase, removeDirectory } from '#test/e2e/support/cluster.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
 

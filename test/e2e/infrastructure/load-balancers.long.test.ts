@@ -9,8 +9,8 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
-import { hashPassword } from '#auth/hash-password.ts';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
+import { hashPassword } from '#security/auth/hash-password.ts';
 import {
   balancerPortOf,
   behindBalancer,
@@ -22,11 +22,11 @@ import { processTreeOf } from '#test/e2e/support/process-tree.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
 import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { newUser, setUsers } from '#test/e2e/support/token-users.ts';
-import { isFullSize } from '#test/full-size.ts';
 import { codesOf, execute } from '#test/http/hrana/client.ts';
 import { closeStream, openStream, SocketClient } from '#test/http/hrana/socket-client.ts';
 import { clients, install } from '#test/orms/install.ts';
-import { root } from '#test/source-text.ts';
+import { root } from '#test/structure/source-text.ts';
+import { isFullSize } from '#test/support/full-size.ts';
 import { requires } from './programs.ts';
 
 const streamModule = '/usr/lib/nginx/modules/ngx_stream_module.so';

@@ -8,16 +8,16 @@ import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { rangesOf, readCatalog } from '#backup/store/catalog.ts';
 import { readIdentities } from '#backup/store/open-store.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import { positionIn } from '#db/backup/backup-state.ts';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { restoreFrom } from '#test/backup/support.ts';
 import { fileOf } from '#test/db/load/support.ts';
 import { Cluster, eventually, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import { isFullSize } from '#test/full-size.ts';
+import { isFullSize } from '#test/support/full-size.ts';
 import { startEncryptedStore } from './encrypted-store.ts';
 import { requires } from './programs.ts';
 

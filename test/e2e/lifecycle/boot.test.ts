@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
-import { stockadeProgram } from '#test/programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 import { prepareNode } from './prepared-node.ts';
 
 const env = { PATH: '/usr/sbin:/usr/bin:/sbin:/bin' };

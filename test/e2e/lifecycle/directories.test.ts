@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, renameSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { bcryptCostMin } from '#auth/credentials.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { cryptoRandom } from '#base/io/random.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
+import { bcryptCostMin } from '#security/auth/credentials.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { Cluster, eventually, freePortBase, stockade } from '#test/e2e/support/cluster.ts';
 import { programWithEngine } from '#test/e2e/support/other-engine.ts';
@@ -24,7 +24,7 @@ test('a node runs from linked directories, and is ready only while readers can s
   symlinkSync('root', at('link'));
   mkdirSync(at('copy'));
   const program = programWithEngine(at('copy'), {});
-  const reader = program.replace(/cli\/main(?=\.\w+$)/, 'workers/reader/reader-main');
+  const reader = program.replace(/cli\/main(?=\.\w+$)/, 'db/workers/reader/reader-main');
   const node = await Cluster.resume(at('link'), portBase, 1, [], program);
   cluster = node;
   const expectState = (status: number, alarm: RegExp) =>

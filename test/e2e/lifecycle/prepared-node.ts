@@ -4,10 +4,10 @@ import { mkdtempSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after } from 'node:test';
-import { bcryptCostMin } from '#auth/credentials.ts';
+import { systemEffects } from '#base/io/effects.ts';
 import { upLayout } from '#cli/up/layout.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
-import { systemEffects } from '#io/effects.ts';
+import { bcryptCostMin } from '#security/auth/credentials.ts';
 import { freePortBase, removeDirectory } from '#test/e2e/support/cluster.ts';
 
 const parent = mkdtempSync(join(tmpdir(), 'stockade-lifecycle-'));

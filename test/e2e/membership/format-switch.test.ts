@@ -5,17 +5,17 @@ import { spawnSync } from 'node:child_process';
 import { appendFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { bcryptCostMin } from '#auth/credentials.ts';
-import { hashPassword } from '#auth/hash-password.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import type { FormatStatus } from '#cluster/membership/format-switch.ts';
+import { bcryptCostMin } from '#security/auth/credentials.ts';
+import { hashPassword } from '#security/auth/hash-password.ts';
 import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 import { programOfCommit } from '#test/e2e/support/old-release.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
-import { stockadeProgram } from '#test/programs.ts';
-import { filesWith, secretsIn } from '#test/secret-files.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
+import { filesWith, secretsIn } from '#test/support/secret-files.ts';
 
 const oldCommit = process.env['STOCKADE_UPGRADE_FROM'];
 const options = {

@@ -10,7 +10,7 @@ import { type Cluster, eventually, retryUntilReady, stockade } from '#test/e2e/s
 import { prepareManualCluster, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { programWithEngine } from '#test/e2e/support/other-engine.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
-import { stockadeProgram } from '#test/programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 
 const everyNode = [0, 1, 2];
 

@@ -9,7 +9,7 @@ import { ClientPace } from '#test/e2e/support/client-pace.ts';
 import { type Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 import { prepareManualCluster, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { programWithOlderSqlite } from '#test/e2e/support/other-engine.ts';
-import { stockadeProgram } from '#test/programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 
 const everyNode = [0, 1, 2];
 

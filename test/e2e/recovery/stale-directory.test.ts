@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { renameSync } from 'node:fs';
 import { after, before, test } from 'node:test';
-import { termFloorAt } from '#data-directory/epoch.ts';
+import { termFloorAt } from '#config/data-directory/epoch.ts';
 import { term } from '#raft/types.ts';
 import {
   Cluster,

@@ -12,8 +12,8 @@ import {
 } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { rightsOf } from '#base/confinement/rights.ts';
 import { readNodeConfig } from '#cli/node-config.ts';
-import { rightsOf } from '#confinement/rights.ts';
 import {
   type Attempt,
   assertOutcomes,
@@ -23,12 +23,12 @@ import {
   changesOf,
   compileAttacker,
   type Outcomes,
-} from '#test/confinement/attacker.ts';
+} from '#test/base/confinement/attacker.ts';
 import { needsCompiler } from '#test/db/extensions/support.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
-import { stockadeProgram } from '#test/programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 
 interface Status {
   readonly confinement: { readonly mode: string; readonly missing: readonly { name: string }[] };
@@ -209,7 +209,7 @@ test('a bug in SQLite does not give away the node', needsCompiler, async (t) => 
 
   await t.test('CONF-05 without Landlock a node runs, and says what is missing', async (step) => {
     const wrapper = join(parent, 'without-landlock');
-    const source = join(import.meta.dirname, '../../confinement/without-landlock.c');
+    const source = join(import.meta.dirname, '../../base/confinement/without-landlock.c');
     execFileSync('cc', ['-o', wrapper, source]);
     const run = (name: string, mode: string) =>
       spawnSync(wrapper, stockade(name, mode), { encoding: 'utf8', env: {} });

@@ -8,9 +8,8 @@ import { Agent } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { bodyBytesMax } from '#base/limits.ts';
 import { proposeDeadlineMs } from '#http/limits.ts';
-import { bodyBytesMax } from '#limits.ts';
-import { OidcIssuer } from '#test/auth/oidc-issuer.ts';
 import { extensionAt, needsCompiler } from '#test/db/extensions/support.ts';
 import { type Cluster, eventually, removeDirectory, timeoutMs } from '#test/e2e/support/cluster.ts';
 import { readFileIfExists } from '#test/e2e/support/formed-cluster.ts';
@@ -27,6 +26,7 @@ import {
 } from '#test/e2e/support/token-users.ts';
 import { batch, execute } from '#test/http/hrana/client.ts';
 import { closeStream, openStream, SocketClient } from '#test/http/hrana/socket-client.ts';
+import { OidcIssuer } from '#test/security/auth/oidc-issuer.ts';
 
 /** Sends a body, which is JSON unless it is a string, and returns the body of the response. */
 type Post = (path: string, body: unknown) => Promise<string>;

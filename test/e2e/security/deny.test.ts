@@ -7,9 +7,10 @@ import { Agent, request } from 'node:https';
 import { dirname, join } from 'node:path';
 import { after, before, type TestContext, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
+import { CodedError } from '#base/errors.ts';
+import { clusterIdFrom, nodeNameFrom, storeIdFrom } from '#base/identity/names.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
-import { CodedError } from '#errors.ts';
-import { clusterIdFrom, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
+import type { Transport } from '#replication/transport/transport.ts';
 import {
   Cluster,
   eventually,
@@ -18,8 +19,7 @@ import {
   stockade,
 } from '#test/e2e/support/cluster.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
-import { allowEverything, openTransport } from '#test/transport/nodes.ts';
-import type { Transport } from '#transport/transport.ts';
+import { allowEverything, openTransport } from '#test/replication/transport/nodes.ts';
 
 /** The target time from the command to the last closed connection. */
 const evictionMsMax = 1000;

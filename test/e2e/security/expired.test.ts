@@ -6,22 +6,22 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { newToken } from '#auth/credentials.ts';
+import { cryptoRandom } from '#base/io/random.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
-import { cryptoRandom } from '#io/random.ts';
+import { newToken } from '#security/auth/credentials.ts';
+import { buildCertificate, newPrivateKey } from '#security/tls/build-certificate.ts';
+import { authorityKinds } from '#security/tls/certificate.ts';
 import { eventually, retryDuringElection, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import type { RunningCommand } from '#test/e2e/support/running-command.ts';
-import { oidServerAuth } from '#test/tls/der.ts';
+import { oidServerAuth } from '#test/security/tls/der.ts';
 import {
   type Changes,
   daysFromNow,
   issueHostile,
   namesOf,
   uriOf,
-} from '#test/tls/hostile-certificates.ts';
-import { buildCertificate, newPrivateKey } from '#tls/build-certificate.ts';
-import { authorityKinds } from '#tls/certificate.ts';
+} from '#test/security/tls/hostile-certificates.ts';
 
 /** The initial lifetime of the expiring certificates. */
 const firstLifetimeMs = 4000;

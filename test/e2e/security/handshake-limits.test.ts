@@ -11,8 +11,8 @@ import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
-import { stockadeProgram } from '#test/programs.ts';
-import { chainShapes } from '#test/tls/costly-handshakes.ts';
+import { chainShapes } from '#test/security/tls/costly-handshakes.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 
 let cluster: FormedCluster;
 

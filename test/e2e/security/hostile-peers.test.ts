@@ -9,13 +9,17 @@ import { PassThrough } from 'node:stream';
 import { after, before, type TestContext, test } from 'node:test';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { encode } from 'msgpackr';
+import { nodeNameFrom, storeIdFrom } from '#base/identity/names.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
 import { type JoinToken, parseJoinToken } from '#cluster/join/token.ts';
 import { recoveredMessage } from '#cluster/membership/members.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import { nodeNameFrom, storeIdFrom } from '#identity/names.ts';
 import { term } from '#raft/types.ts';
+import { frameKind } from '#replication/transport/frame-kind.ts';
+import { encodeRefusal } from '#replication/transport/hello.ts';
+import type { CallReply } from '#replication/transport/transport.ts';
+import { joinAlpn, peerAlpn, peerDialOptions } from '#security/tls/tls-options.ts';
 import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import {
@@ -25,13 +29,9 @@ import {
   signClaim,
 } from '#test/e2e/support/hostile-joining-node.ts';
 import type { RunningCommand } from '#test/e2e/support/running-command.ts';
-import { issueNode } from '#test/tls/test-pki.ts';
-import { fakePeerOn } from '#test/transport/fake-peer.ts';
-import { heartbeat, openNode, until } from '#test/transport/nodes.ts';
-import { joinAlpn, peerAlpn, peerDialOptions } from '#tls/tls-options.ts';
-import { frameKind } from '#transport/frame-kind.ts';
-import { encodeRefusal } from '#transport/hello.ts';
-import type { CallReply } from '#transport/transport.ts';
+import { fakePeerOn } from '#test/replication/transport/fake-peer.ts';
+import { heartbeat, openNode, until } from '#test/replication/transport/nodes.ts';
+import { issueNode } from '#test/security/tls/test-pki.ts';
 
 const n1 = nodeNameFrom('n1');
 const host = '127.0.0.1';

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { forwardKinds } from '#protocol/forward.ts';
-import { isFullSize } from '#test/full-size.ts';
+import { isFullSize } from '#test/support/full-size.ts';
 import type { Action } from '../../../tools/fuzz/actions.ts';
 import { budgetTolerance } from '../../../tools/fuzz/fuzz.ts';
 import { Target } from '../../../tools/fuzz/target.ts';

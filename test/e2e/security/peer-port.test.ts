@@ -11,12 +11,12 @@ import {
   type StoreId,
   storeIdFrom,
   userNameFrom,
-} from '#identity/names.ts';
+} from '#base/identity/names.ts';
+import { frameKind } from '#replication/transport/frame-kind.ts';
+import { frameOf } from '#replication/transport/frame-link.ts';
+import { encodeHello, protocolVersion } from '#replication/transport/hello.ts';
 import { Cluster, timeoutMs } from '#test/e2e/support/cluster.ts';
-import { createAuthority, issueNode, issueUser } from '#test/tls/test-pki.ts';
-import { frameKind } from '#transport/frame-kind.ts';
-import { frameOf } from '#transport/frame-link.ts';
-import { encodeHello, protocolVersion } from '#transport/hello.ts';
+import { createAuthority, issueNode, issueUser } from '#test/security/tls/test-pki.ts';
 
 let cluster: Cluster;
 let clusterId = clusterIdFrom('0'.repeat(32));

@@ -5,18 +5,18 @@ import { spawnSync } from 'node:child_process';
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { systemEffects } from '#base/io/effects.ts';
+import { writeFileAtomically } from '#base/io/write-file-atomically.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { holderOf } from '#certs-tool/pki/holder.ts';
 import { altNamesOf, parseCertificate } from '#certs-tool/pki/parse.ts';
-import { systemEffects } from '#io/effects.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
+import { backdateMs } from '#security/tls/certificate.ts';
+import { dayMs } from '#security/tls/certificate-expiry.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { allNodes, RenewalCluster } from '#test/e2e/support/renewal-cluster.ts';
-import { isFullSize } from '#test/full-size.ts';
-import { stockadeProgram } from '#test/programs.ts';
-import { pinOf } from '#test/tls/test-pki.ts';
-import { backdateMs } from '#tls/certificate.ts';
-import { dayMs } from '#tls/certificate-expiry.ts';
+import { pinOf } from '#test/security/tls/test-pki.ts';
+import { isFullSize } from '#test/support/full-size.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 
 let cluster: RenewalCluster;
 

@@ -7,17 +7,17 @@ import { Agent } from 'node:https';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { type ConnectionOptions, connect } from 'node:tls';
+import { nodeNameFrom } from '#base/identity/names.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
-import { nodeNameFrom } from '#identity/names.ts';
+import { authorityKinds } from '#security/tls/certificate.ts';
+import { peerDialOptions } from '#security/tls/tls-options.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { allNodes, RenewalCluster } from '#test/e2e/support/renewal-cluster.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
-import { isFullSize } from '#test/full-size.ts';
-import { certsProgram } from '#test/programs.ts';
-import { issueNode } from '#test/tls/test-pki.ts';
-import { fakePeerOn } from '#test/transport/fake-peer.ts';
-import { authorityKinds } from '#tls/certificate.ts';
-import { peerDialOptions } from '#tls/tls-options.ts';
+import { fakePeerOn } from '#test/replication/transport/fake-peer.ts';
+import { issueNode } from '#test/security/tls/test-pki.ts';
+import { isFullSize } from '#test/support/full-size.ts';
+import { certsProgram } from '#test/support/programs.ts';
 
 let cluster: RenewalCluster;
 

@@ -8,14 +8,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { Channel } from '#base/ipc/channel.ts';
+import { spawnChild } from '#base/ipc/child.ts';
+import { frameBytesMax } from '#base/limits.ts';
+import type { WriterService } from '#db/workers/writer/writer-main.ts';
 import type { CommittedEntry } from '#db/writer/writer.ts';
-import { Channel } from '#ipc/channel.ts';
-import { spawnChild } from '#ipc/child.ts';
-import { frameBytesMax } from '#limits.ts';
 import { authorizeLog } from '#test/db/invariance/authorized-log.ts';
 import { contentIn } from '#test/db/invariance/database-content.ts';
-import { writerProgram } from '#test/programs.ts';
-import type { WriterService } from '#workers/writer/writer-main.ts';
+import { writerProgram } from '#test/support/programs.ts';
 
 /** A writer's environment and restart schedule. */
 interface ApplyPlan {

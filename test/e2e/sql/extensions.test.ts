@@ -12,7 +12,7 @@ import { eventually, retryUntilReady, steadyElectionMs } from '#test/e2e/support
 import { prepareManualCluster, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
-import { isFullSize } from '#test/full-size.ts';
+import { isFullSize } from '#test/support/full-size.ts';
 
 const everyNode = [0, 1, 2];
 

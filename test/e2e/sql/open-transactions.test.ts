@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { ClusterOverview } from '#json/cluster-overview.ts';
+import type { ClusterOverview } from '#base/json/cluster-overview.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually, steadyElectionMs, stockade } from '#test/e2e/support/cluster.ts';
 import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { Cluster } from '#test/e2e/support/cluster.ts';
 import { addUsers, login } from '#test/e2e/support/writes.ts';
-import { expensiveWrites } from '#test/expensive-writes.ts';
+import { expensiveWrites } from '#test/support/expensive-writes.ts';
 
 const endless = 'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c)';
 

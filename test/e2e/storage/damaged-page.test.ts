@@ -5,8 +5,8 @@ import { closeSync, openSync, readFileSync, writeFileSync, writeSync } from 'nod
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
+import { systemFiles } from '#base/io/file-system.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { Cluster, eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 

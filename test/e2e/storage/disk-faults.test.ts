@@ -3,14 +3,14 @@ import assert from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { test } from 'node:test';
+import { systemFiles } from '#base/io/file-system.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { systemFiles } from '#io/file-system.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
 import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
 import { writerPid } from '#test/e2e/support/writes.ts';
-import { mountSmallDisk } from '#test/small-disk.ts';
+import { mountSmallDisk } from '#test/support/small-disk.ts';
 
 const straceProgram = '/usr/bin/strace';
 

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
-import { fillDisk, mountSmallDisk } from '#test/small-disk.ts';
+import { fillDisk, mountSmallDisk } from '#test/support/small-disk.ts';
 
 const mib = 1024 * 1024;
 

@@ -5,18 +5,18 @@ import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { gunzipSync } from 'node:zlib';
-import { exitCodes } from '#command-line/exit-code.ts';
-import { filesBelow } from '#io/file-streams.ts';
-import { idempotencyRetentionMs } from '#limits.ts';
+import { exitCodes } from '#base/command-line/exit-code.ts';
+import { filesBelow } from '#base/io/file-streams.ts';
+import { idempotencyRetentionMs } from '#base/limits.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { encodeLoadStep, loadIdBytes } from '#protocol/load-step.ts';
 import { Purge } from '#server/purge/purge.ts';
-import { openSink } from '#test/cdc/sink.ts';
+import { openSink } from '#test/cluster/cdc/sink.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster, readFileIfExists } from '#test/e2e/support/formed-cluster.ts';
 import { makeLeader, openNodePair } from '#test/server/node-pair.ts';
-import { mountSmallDisk } from '#test/small-disk.ts';
+import { mountSmallDisk } from '#test/support/small-disk.ts';
 
 process.umask(0o077);
 

@@ -6,10 +6,10 @@ import { appendFileSync, cpSync, existsSync, readFileSync, rmSync, writeFileSync
 import { join } from 'node:path';
 import { readCatalog } from '#backup/store/catalog.ts';
 import { openDirectoryStore } from '#backup/store/directory-store.ts';
-import { systemFiles } from '#io/file-system.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { version } from '#base/version.ts';
 import { fileOf } from '#test/db/load/support.ts';
 import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { version } from '#version.ts';
 
 /** The file `expected.json`. */
 export interface ReleaseData {

@@ -6,18 +6,18 @@ import { cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'nod
 import { Agent } from 'node:https';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { systemFiles } from '#base/io/file-system.ts';
+import { version } from '#base/version.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { writeNodeCertificates } from '#cli/admission/prepare-first-node.ts';
-import { readDirectoryIdentity } from '#data-directory/node-files.ts';
-import { systemFiles } from '#io/file-system.ts';
+import { readDirectoryIdentity } from '#config/data-directory/node-files.ts';
 import { contentHashOf } from '#test/backup/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { freePortBase, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
 import { sendRequest } from '#test/e2e/support/request.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
-import { filesWith, secretsIn } from '#test/secret-files.ts';
-import { version } from '#version.ts';
+import { filesWith, secretsIn } from '#test/support/secret-files.ts';
 import type { ReleaseData } from './release-data-main.ts';
 
 process.umask(0o077);

@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test';
 import { setInterval } from 'node:timers/promises';
 import { Cluster, eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
-import { isFullSize } from '#test/full-size.ts';
+import { isFullSize } from '#test/support/full-size.ts';
 
 // Copies of a data directory must be private too.
 process.umask(0o077);

@@ -5,10 +5,10 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { request } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { bcryptCostMin } from '#auth/credentials.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { cryptoRandom } from '#base/io/random.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
+import { bcryptCostMin } from '#security/auth/credentials.ts';
 import { freePortBase, removeDirectory, retryDuringElection } from './cluster.ts';
 import { RunningCommand } from './running-command.ts';
 

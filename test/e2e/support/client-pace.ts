@@ -1,6 +1,6 @@
 // The pauses of clients that run in the background of a test.
 import { setTimeout as pause } from 'node:timers/promises';
-import { isFullSize } from '#test/full-size.ts';
+import { isFullSize } from '#test/support/full-size.ts';
 
 const slowPauseMs = 250;
 

@@ -6,12 +6,12 @@ import { Agent } from 'node:https';
 import { createServer, type Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { bcryptCostMin } from '#auth/credentials.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { cryptoRandom } from '#base/io/random.ts';
 import { formatClusterFile, upLayout } from '#cli/up/layout.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
-import { stockadeProgram } from '#test/programs.ts';
+import { bcryptCostMin } from '#security/auth/credentials.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 import { runtimeOf } from './old-release.ts';
 import { type HttpResponse, type RequestOptions, sendRequest } from './request.ts';
 

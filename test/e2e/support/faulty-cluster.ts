@@ -1,7 +1,7 @@
 // A cluster whose disks and links a test can slow down, hang or fail. Nothing restarts its nodes.
 import { dirname, join } from 'node:path';
 import { requires, requiresThat } from '#test/e2e/infrastructure/programs.ts';
-import { stockadeProgram } from '#test/programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 import { Cluster, eventually } from './cluster.ts';
 import { type FileFault, FileFaults } from './file-faults.ts';
 import type { PeerProxy } from './peer-proxy.ts';

@@ -5,8 +5,8 @@ import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { bcryptCostMin } from '#auth/credentials.ts';
-import { hashPassword } from '#auth/hash-password.ts';
+import { bcryptCostMin } from '#security/auth/credentials.ts';
+import { hashPassword } from '#security/auth/hash-password.ts';
 import { eventually, freePortBase, removeDirectory, retryUntilReady } from './cluster.ts';
 import { RunningCommand } from './running-command.ts';
 

@@ -2,6 +2,7 @@
 
 import { X509Certificate } from 'node:crypto';
 import { connect, type TLSSocket } from 'node:tls';
+import { parseHostPort } from '#base/io/host-port.ts';
 import { createCsr } from '#certs-tool/pki/csr.ts';
 import { deriveGrantKey } from '#cluster/join/grant-key.ts';
 import {
@@ -15,12 +16,11 @@ import {
   joinProofDigest,
 } from '#cluster/join/join-messages.ts';
 import type { JoinToken } from '#cluster/join/token.ts';
-import { parseHostPort } from '#io/host-port.ts';
-import { newPrivateKey } from '#tls/build-certificate.ts';
-import { keyPinOf } from '#tls/certificate.ts';
-import { selfSignedCertificate } from '#tls/self-signed-certificate.ts';
-import { joinDialOptions } from '#tls/tls-options.ts';
-import { frameOf } from '#transport/frame-link.ts';
+import { frameOf } from '#replication/transport/frame-link.ts';
+import { newPrivateKey } from '#security/tls/build-certificate.ts';
+import { keyPinOf } from '#security/tls/certificate.ts';
+import { selfSignedCertificate } from '#security/tls/self-signed-certificate.ts';
+import { joinDialOptions } from '#security/tls/tls-options.ts';
 
 /** The attacker's key and self-signed certificate. */
 export interface HostileKey {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import type { TestContext } from 'node:test';
 import { withTargetNode } from '#cli/target.ts';
-import { stockadeProgram } from '#test/programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 import { Cluster, eventually } from './cluster.ts';
 import { killAndWait, startNode } from './run-node.ts';
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { cpSync, existsSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
-import { stockadeProgram } from '#test/programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 
 const modules = join(import.meta.dirname, '..', '..', '..', 'node_modules');
 const programs = join(stockadeProgram, '..', '..', '..');

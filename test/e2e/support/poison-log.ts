@@ -1,6 +1,6 @@
 // Appends an entry directly to the logs of stopped nodes, bypassing the checks before the log.
 
-import { systemEffects } from '#io/effects.ts';
+import { systemEffects } from '#base/io/effects.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
 import { type Entry, indexAfter, term } from '#raft/types.ts';

@@ -3,10 +3,10 @@
 import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { bcryptCostMin } from '#auth/credentials.ts';
+import { systemFiles } from '#base/io/file-system.ts';
+import { cryptoRandom } from '#base/io/random.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { cryptoRandom } from '#io/random.ts';
+import { bcryptCostMin } from '#security/auth/credentials.ts';
 import { Cluster, eventually, freePortBase } from './cluster.ts';
 import { PeerProxy } from './peer-proxy.ts';
 import { hasTitle } from './process-tree.ts';

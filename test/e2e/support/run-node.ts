@@ -1,7 +1,7 @@
 // Starts and stops individual nodes of a cluster that runs with --no-restart.
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { TestContext } from 'node:test';
-import { stockadeProgram } from '#test/programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 import { eventually } from './cluster.ts';
 import { runtimeOf } from './old-release.ts';
 

@@ -1,7 +1,7 @@
 // Runs the shell commands of a guide against a cluster.
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
-import { stockadeProgram } from '#test/programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 import type { Cluster } from './cluster.ts';
 
 /** Returns the standard output of Bash. @throws at the first command that fails */

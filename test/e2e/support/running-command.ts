@@ -1,7 +1,7 @@
 // Runs a long-lived `stockade` command and captures its output.
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { TestContext } from 'node:test';
-import { stockadeProgram } from '#test/programs.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 import { eventually, freePortBase } from './cluster.ts';
 import { runtimeOf } from './old-release.ts';
 

@@ -1,8 +1,8 @@
 // Users with a token and a plaintext password, whose entries in the auth file a test can change.
 import assert from 'node:assert/strict';
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
-import { newToken } from '#auth/credentials.ts';
-import { cryptoRandom } from '#io/random.ts';
+import { cryptoRandom } from '#base/io/random.ts';
+import { newToken } from '#security/auth/credentials.ts';
 import { Cluster, steadyElectionMs } from './cluster.ts';
 
 /** An entry of the auth file. */

@@ -1,7 +1,7 @@
 // Shared by the end-to-end tests of the write path.
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { hashPassword } from '#auth/hash-password.ts';
+import { hashPassword } from '#security/auth/hash-password.ts';
 import { type Cluster, eventually } from './cluster.ts';
 
 const password = 'a password of the tests';

@@ -1,9 +1,9 @@
 // Requests that arrive on open connections during shutdown.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { withTimeout } from '#base/io/timers.ts';
+import { keepAliveTimeoutMs } from '#base/limits.ts';
 import { idleConnectionMs } from '#http/limits.ts';
-import { withTimeout } from '#io/timers.ts';
-import { keepAliveTimeoutMs } from '#limits.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 
 /** Gives up long before the keep-alive timeout, which would end a faulty wait by itself. */

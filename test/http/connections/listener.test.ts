@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { Socket } from 'node:net';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { sourceOf } from '#io/addresses.ts';
+import { sourceOf } from '#base/io/addresses.ts';
+import { Lane } from '#security/tls/handshake-lane.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
-import { Lane } from '#tls/handshake-lane.ts';
 import { getRequest, metricOf, openTcp, openTls, queryRequest } from '../raw-client.ts';
 
 test('DOS-01 DOS-02 a client that is silent before, during or after the handshake is closed', async (t) => {

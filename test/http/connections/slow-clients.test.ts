@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
+import { headersTimeoutMs } from '#base/limits.ts';
 import { noCharge } from '#http/memory-account.ts';
 import { watchUnsent } from '#http/plugins/responses.ts';
-import { headersTimeoutMs } from '#limits.ts';
 import {
   basic,
   jsonOf,

@@ -1,8 +1,8 @@
 // Request bodies and responses that are large or slow.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { requestTimeoutMs } from '#base/limits.ts';
 import { bodyBytesPerSecondMin, connectionCheckMs } from '#http/limits.ts';
-import { requestTimeoutMs } from '#limits.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { metricOf, openTls, queryRequest } from '#test/http/raw-client.ts';
 import { openTestApiServer, type TestApiServer } from '#test/http/test-api-server.ts';

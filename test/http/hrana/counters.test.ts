@@ -1,8 +1,8 @@
 // Where a stream's counters go in its SQL, and the cost. hrana.test.ts checks their values.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { collectGarbage } from '#base/io/garbage-collector.ts';
 import { initialCounters, withCounters } from '#http/hrana/counters.ts';
-import { collectGarbage } from '#io/garbage-collector.ts';
 import { atOnce } from '#protocol/sliced.ts';
 
 test("a stream's rowid reaches the rows of a new table, but never the schema", () => {

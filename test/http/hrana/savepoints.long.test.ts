@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { fc } from '#test/seeded-fast-check.ts';
+import { fc } from '#test/support/seeded-fast-check.ts';
 import { openTestApiServer } from '../test-api-server.ts';
 import { codesOf, execute, HranaClient } from './client.ts';
 

@@ -5,12 +5,12 @@ import type { Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import type { ClientOptions } from 'ws';
-import { userNameFrom } from '#identity/names.ts';
-import { bodyBytesMax } from '#limits.ts';
+import { userNameFrom } from '#base/identity/names.ts';
+import { bodyBytesMax } from '#base/limits.ts';
+import { identifyUser } from '#security/tls/peer-identity.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { expiringIn, newUser } from '#test/e2e/support/token-users.ts';
-import { issueUser } from '#test/tls/test-pki.ts';
-import { identifyUser } from '#tls/peer-identity.ts';
+import { issueUser } from '#test/security/tls/test-pki.ts';
 import { metricOf } from '../raw-client.ts';
 import {
   openTestApiServer,

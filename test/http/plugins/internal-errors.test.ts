@@ -1,7 +1,7 @@
 // An internal error fails only its own request.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { InvariantError } from '#invariant.ts';
+import { InvariantError } from '#base/invariant.ts';
 import type { LocalBackend } from '#test/http/local-backend.ts';
 import { jsonOf, openTestApiServer } from '#test/http/test-api-server.ts';
 

@@ -1,8 +1,8 @@
 // Restricted tokens and per-user read deadlines, which also apply through forwarding.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { newToken } from '#auth/credentials.ts';
-import { cryptoRandom } from '#io/random.ts';
+import { cryptoRandom } from '#base/io/random.ts';
+import { newToken } from '#security/auth/credentials.ts';
 import {
   jsonOf,
   openTestApiServer,

@@ -1,7 +1,7 @@
 // Route permissions. The cases are generated from the route list, so new routes are covered.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type Permission, permissionNames } from '#auth/principal.ts';
+import { type Permission, permissionNames } from '#security/auth/principal.ts';
 import { methodsByPath, type RouteInfo, routes } from '#test/http/route-list.ts';
 import {
   jsonOf,

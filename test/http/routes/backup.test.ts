@@ -7,7 +7,7 @@ import { type TestContext, test } from 'node:test';
 import { connect } from 'node:tls';
 import { gunzipSync } from 'node:zlib';
 import Database from 'better-sqlite3';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import type { ByteSource } from '#http/backend.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { request as httpsRequest } from 'node:https';
 import { type TestContext, test } from 'node:test';
-import { newToken } from '#auth/credentials.ts';
-import { cryptoRandom } from '#io/random.ts';
+import { cryptoRandom } from '#base/io/random.ts';
+import { newToken } from '#security/auth/credentials.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import {
   basic,

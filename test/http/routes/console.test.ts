@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { jsonOf, openTestApiServer } from '#test/http/test-api-server.ts';
-import { consoleDirectory } from '#test/programs.ts';
+import { consoleDirectory } from '#test/support/programs.ts';
 
 const consoleFileNames = ['index.html', 'console.js', 'console.css', 'icon.svg'];
 const textOf = (name: string): string => readFileSync(join(consoleDirectory, name), 'utf8');

@@ -1,11 +1,15 @@
 // Long SQL text as one ordinary write: what it costs, and that it does what it does on a copy.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { systemFiles } from '#base/io/file-system.ts';
+import {
+  loadRequestBytesMax,
+  loadRequestStatementsMax,
+  loadSchemaChangesMax,
+} from '#base/limits.ts';
 import { dumpSql } from '#db/backup/dump-sql.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { systemFiles } from '#io/file-system.ts';
-import { loadRequestBytesMax, loadRequestStatementsMax, loadSchemaChangesMax } from '#limits.ts';
 import { refused } from '#protocol/write-request.ts';
 import { jsonOf, openTestApiServer, type TestApiServer } from '#test/http/test-api-server.ts';
 

@@ -5,7 +5,7 @@ import { request as httpsRequest } from 'node:https';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import { fileOf } from '#test/db/load/support.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import {

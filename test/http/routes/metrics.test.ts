@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { test } from 'node:test';
-import { formatMetrics, sumSamples } from '#telemetry/exposition.ts';
-import { families } from '#telemetry/families.ts';
-import { Histogram } from '#telemetry/histogram.ts';
+import { formatMetrics, sumSamples } from '#base/telemetry/exposition.ts';
+import { families } from '#base/telemetry/families.ts';
+import { Histogram } from '#base/telemetry/histogram.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 
 test('families have HELP and TYPE lines, and labels and help are escaped', () => {

@@ -1,10 +1,7 @@
 // Statement statistics, from the measurements of a real reader and writer to the response.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { explainOf, scannedTables } from '#console/sql/plan.ts';
-import { StatementRecorder } from '#http/service/statement-recorder.ts';
-import type { StatementList } from '#json/statement-statistics.ts';
-import { CostMeter } from '#protocol/statement-cost.ts';
+import type { StatementList } from '#base/json/statement-statistics.ts';
 import {
   idleInTransaction,
   listedStatementsMax,
@@ -12,7 +9,10 @@ import {
   StatementStatistics,
   statisticsBytesMax,
   userStatisticsBytesMax,
-} from '#telemetry/statement-statistics.ts';
+} from '#base/telemetry/statement-statistics.ts';
+import { explainOf, scannedTables } from '#console/sql/plan.ts';
+import { StatementRecorder } from '#http/service/statement-recorder.ts';
+import { CostMeter } from '#protocol/statement-cost.ts';
 import { jsonOf, openTestApiServer, type TestApiServer } from '#test/http/test-api-server.ts';
 
 const post = async ({ send }: TestApiServer, path: string, body: unknown, user = 'admin') => {

@@ -1,7 +1,7 @@
 // Results of more than one chunk, in both APIs, at the leader and through a follower.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { resultIdleMs } from '#limits.ts';
+import { resultIdleMs } from '#base/limits.ts';
 import { refused } from '#protocol/write-request.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { newUser } from '#test/e2e/support/token-users.ts';

@@ -3,15 +3,15 @@ import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
-import { TableRules } from '#auth/table-rules.ts';
+import { parameterize } from '#db/sql/parameterize.ts';
 import { errorResponseFrom } from '#http/error-response.ts';
 import { RequestAuthorizer } from '#http/service/authorize.ts';
 import type { Value } from '#protocol/command.ts';
-import { parameterize } from '#sql/parameterize.ts';
+import { TableRules } from '#security/auth/table-rules.ts';
 import { attackedSchema, refusedTexts } from '#test/db/authorizer/hostile-sql.ts';
 import { statementTableOf, type TestStatement } from '#test/db/support.ts';
 import { openTestApiServer, recordProposals } from '#test/http/test-api-server.ts';
-import { fc } from '#test/seeded-fast-check.ts';
+import { fc } from '#test/support/seeded-fast-check.ts';
 import { runningRequest } from './support.ts';
 
 const schema = [

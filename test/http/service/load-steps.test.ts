@@ -1,7 +1,7 @@
 // The last step of a chunked load, when it is refused or its response is lost.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 import { resultOf } from '#http/service/data-request.ts';
 import { LoadReplication } from '#http/service/load.ts';
 import { commandKindOf } from '#protocol/command-kind.ts';

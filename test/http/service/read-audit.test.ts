@@ -1,11 +1,11 @@
 // What an audited read looks like once the node has cut its fields.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { AuditEvent } from '#audit/audit-event.ts';
-import { createChildRecorder } from '#audit/audit-log.ts';
 import { Authorizer } from '#db/authorizer/authorizer.ts';
 import type { Caller } from '#http/service/caller.ts';
 import { ReadAudit } from '#http/service/read-audit.ts';
+import type { AuditEvent } from '#security/audit/audit-event.ts';
+import { createChildRecorder } from '#security/audit/audit-log.ts';
 
 const authorizer = new Authorizer(
   ['salary', 'harmless_notes'].map((name) => ({

@@ -1,7 +1,7 @@
 // The metrics of failed statements, from a real reader and writer through each API.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { StatementList } from '#json/statement-statistics.ts';
+import type { StatementList } from '#base/json/statement-statistics.ts';
 import { jsonOf, openTestApiServer } from '#test/http/test-api-server.ts';
 
 const pipelineOf = (...texts: readonly string[]) => ({

@@ -3,19 +3,19 @@
 import assert from 'node:assert/strict';
 import { Duplex } from 'node:stream';
 import { type TestContext, test } from 'node:test';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
+import { Channel } from '#base/ipc/channel.ts';
+import { createLogger } from '#base/telemetry/logger.ts';
+import { ReaderPool } from '#db/workers/reader/reader-pool.ts';
 import type { ForwardedReply } from '#http/backend.ts';
 import { leaderSilentMs } from '#http/backend.ts';
 import { defaultOptions } from '#http/service/data-request.ts';
 import { forward } from '#http/service/forwarding.ts';
 import { RunningRequest } from '#http/service/running-requests.ts';
-import { Channel } from '#ipc/channel.ts';
 import type { ForwardKind } from '#protocol/forward.ts';
 import { ApiServerBackend } from '#server/api/node-client.ts';
-import { createLogger } from '#telemetry/logger.ts';
 import { configWith } from '#test/config/support.ts';
 import { testCaller } from '#test/http/service/support.ts';
-import { ReaderPool } from '#workers/reader/reader-pool.ts';
 
 const push = {
   atMs: 50,

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { PassThrough } from 'node:stream';
 import { test } from 'node:test';
-import { Channel } from '#ipc/channel.ts';
+import { Channel } from '#base/ipc/channel.ts';
 import { Permits, permitsMax } from '#server/api/permits.ts';
 
 const createChannel = (): Channel =>

@@ -6,7 +6,9 @@ import { mkdtempSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { type FileSystem, systemFiles } from '#io/file-system.ts';
+import { type FileSystem, systemFiles } from '#base/io/file-system.ts';
+import { Alarms } from '#base/telemetry/alarms.ts';
+import { createLogger } from '#base/telemetry/logger.ts';
 import type { LogEvents } from '#replication/consensus.ts';
 import {
   DiskMonitor,
@@ -20,8 +22,6 @@ import {
   ReserveFile,
   reserveFileName,
 } from '#server/disk/disk-space.ts';
-import { Alarms } from '#telemetry/alarms.ts';
-import { createLogger } from '#telemetry/logger.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { createDriver } from '#test/replication/events.ts';
 

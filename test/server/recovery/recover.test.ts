@@ -5,16 +5,16 @@ import { existsSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { historyOf } from '#cdc/history.ts';
-import { openConfigurationFile } from '#data-directory/configuration-file.ts';
-import { epochOf } from '#data-directory/epoch.ts';
-import { formatIdentity } from '#data-directory/identity-file.ts';
-import { lastNeutralizedIndex, readDirectoryIdentity } from '#data-directory/node-files.ts';
+import { CodedError } from '#base/errors.ts';
+import { clusterIdFrom, nodeNameFrom, storeIdFrom } from '#base/identity/names.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { historyOf } from '#cluster/cdc/history.ts';
+import { openConfigurationFile } from '#config/data-directory/configuration-file.ts';
+import { epochOf } from '#config/data-directory/epoch.ts';
+import { formatIdentity } from '#config/data-directory/identity-file.ts';
+import { lastNeutralizedIndex, readDirectoryIdentity } from '#config/data-directory/node-files.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { Writer } from '#db/writer/writer.ts';
-import { CodedError } from '#errors.ts';
-import { clusterIdFrom, nodeNameFrom, storeIdFrom } from '#identity/names.ts';
-import { systemEffects } from '#io/effects.ts';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import {

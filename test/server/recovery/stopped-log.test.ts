@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { openStoppedLog } from '#server/recovery/stopped-node.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
-import { entryAt } from '#test/log/log-fixtures.ts';
-import { mountSmallDisk } from '#test/small-disk.ts';
+import { entryAt } from '#test/replication/raft-log/log-fixtures.ts';
+import { mountSmallDisk } from '#test/support/small-disk.ts';
 
 const mib = 1024 * 1024;
 

@@ -1,9 +1,9 @@
 // Which work the watches of memory and temporary files end, given measurements.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { findOverdrawnReader } from '#db/workers/reader/temporary-charges.ts';
 import { MemoryWatch } from '#server/resources/memory-watch.ts';
 import { TemporaryFileWatch } from '#server/resources/temporary-files.ts';
-import { findOverdrawnReader } from '#workers/reader/temporary-charges.ts';
 
 const mib = 2 ** 20;
 const [node, writer, firstReader] = [1, 2, 10];

@@ -105,7 +105,7 @@ export const replicationMutations: readonly Mutation[] = [
   },
   {
     name: 'a leader lowers what a follower acknowledged',
-    file: 'raft/progress.ts',
+    file: 'raft/follower-progress.ts',
     find: 'progress.next = maxIndex(minIndex(indexAfter(matchHint), rejected), indexAfter(progress.match));',
     replace:
       'progress.next = minIndex(indexAfter(matchHint), rejected); progress.match = minIndex(progress.match, matchHint);',
@@ -124,7 +124,7 @@ export const replicationMutations: readonly Mutation[] = [
   },
   {
     name: 'a full window follows every rejection',
-    file: 'raft/progress.ts',
+    file: 'raft/follower-progress.ts',
     find: '    progress.window = 1;\n',
     replace: '',
   },

@@ -2,7 +2,7 @@
 // past an entry that it cannot reproduce. The operator steps in only if no voter has applied it.
 // A leader knows only the engines of the nodes that it can reach, so some entries lack a digest.
 
-import { BlockedApply } from '#consistency/blocked-apply.ts';
+import { BlockedApply } from '#cluster/consistency/blocked-apply.ts';
 import { membersOf } from '#raft/configuration.ts';
 import type { NodeId } from '#raft/types.ts';
 import { leadersOf } from '#test/sim/disk-faults.ts';

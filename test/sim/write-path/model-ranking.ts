@@ -1,8 +1,9 @@
 // Runs the real ranking on a simulated node, as server/raft-node.ts does. A leader learns the ranks
 // of the others only from the heartbeat replies that the simulated network delivers.
+
+import { StallCounter } from '#base/io/stall-counter.ts';
 import { rankingTickMs, stallTicks } from '#cluster/leadership/limits.ts';
 import { RankWatch, type ReportedFaults } from '#cluster/leadership/rank-watch.ts';
-import { StallCounter } from '#io/stall-counter.ts';
 import { logIndex, type NodeId } from '#raft/types.ts';
 import { WriterActivity } from '#replication/writer-activity.ts';
 import { timeScale } from '#test/sim/fault-profile.ts';

@@ -1,6 +1,7 @@
 // A model of the writer process, driven by the real sequencer. It has a committed state, an open
 // transaction and a marker, handles calls in order with random delays, and can die at any point.
 
+import type { WriterUsage } from '#db/workers/writer/watchdog.ts';
 import type { BlockedEntry } from '#db/writer/writer.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import type { WriteRequest } from '#protocol/write-request.ts';
@@ -16,7 +17,6 @@ import {
 import type { WriterSample } from '#replication/writer-activity.ts';
 import { type Incarnation, runOnNode, type SimNode } from '#test/sim/sim-node.ts';
 import type { World } from '#test/sim/world.ts';
-import type { WriterUsage } from '#workers/writer/watchdog.ts';
 import {
   type Command,
   decodeCommand,

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { testProgramOptions } from '#test/programs.ts';
+import { testProgramOptions } from '#test/support/programs.ts';
 import { rankingMutations, sequencerMutations } from './mutations.ts';
 
 const program = fileURLToPath(new URL('./mutant-main.ts', import.meta.url));

@@ -1,7 +1,7 @@
 // Writes that have the same result on both engines, and store different values. A model of the
 // content check feeds the real `compareReplicas`, which must never give up a value that a client
 // was told for one that it was not.
-import { compareReplicas } from '#consistency/comparison.ts';
+import { compareReplicas } from '#cluster/consistency/comparison.ts';
 import type { NodeId } from '#raft/types.ts';
 import type { World } from '#test/sim/world.ts';
 import type { Command } from './model-database.ts';

@@ -72,7 +72,7 @@ spec:
           annotations:
             summary: The CronJob {{ $name }}-renew has not succeeded for hours, so certificates and tokens will expire
             action: kubectl -n {{ .Release.Namespace }} logs -l stockade/job={{ $name }}-renew
-        # Generated from src/telemetry/alarm-table.ts by `npm run generate`. Do not edit.
+        # Generated from src/base/telemetry/alarm-table.ts by `npm run generate`. Do not edit.
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="apply_stalled", {{ $cluster }}} == 1
           for: 1m

@@ -2,19 +2,19 @@
 // The CAs are an authority directory of `stockade-certs`, whose files are the keys of a Secret.
 import { createPublicKey } from 'node:crypto';
 import { join } from 'node:path';
+import { CodedError } from '#base/errors.ts';
+import { nodeNameFrom } from '#base/identity/names.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { writeFileAtomically } from '#base/io/write-file-atomically.ts';
+import { parseDurationMs } from '#base/text/duration.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { ensureDirectory, readText } from '#certs-tool/files.ts';
 import { type Holder, profiles } from '#certs-tool/pki/holder.ts';
 import { loopbackHosts, parseHosts } from '#certs-tool/pki/host.ts';
 import { altNamesOf, parseCertificates } from '#certs-tool/pki/parse.ts';
 import { podsOf, type Release, serviceHostsOf } from '#cli/kubernetes/release.ts';
-import { CodedError } from '#errors.ts';
-import { nodeNameFrom } from '#identity/names.ts';
-import { systemEffects } from '#io/effects.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
-import { parseDurationMs } from '#text/duration.ts';
-import { newPrivateKey } from '#tls/build-certificate.ts';
-import { dayMs } from '#tls/certificate-expiry.ts';
+import { newPrivateKey } from '#security/tls/build-certificate.ts';
+import { dayMs } from '#security/tls/certificate-expiry.ts';
 import type { Secrets } from './kubernetes-api.ts';
 import { isRenewalDue } from './renewal-time.ts';
 

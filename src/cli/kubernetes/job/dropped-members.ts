@@ -1,11 +1,11 @@
 // Stops a release that has no pod for a member. A voter without a pod still counts towards the
 // quorum, so the next restart or eviction could stop all writes.
 import * as Type from 'typebox';
+import { print } from '#base/command-line/process-io.ts';
+import { CodedError, messageOf } from '#base/errors.ts';
+import { parseMessage } from '#base/json/schema.ts';
 import { ApiClient } from '#cli/client/api-client.ts';
 import { podsOf, podsPerRoleMax, type Release, urlOf } from '#cli/kubernetes/release.ts';
-import { print } from '#command-line/process-io.ts';
-import { CodedError, messageOf } from '#errors.ts';
-import { parseMessage } from '#json/schema.ts';
 import type { Secrets } from './kubernetes-api.ts';
 
 const nodeList = Type.Object({ nodes: Type.Array(Type.Object({ id: Type.String() })) });

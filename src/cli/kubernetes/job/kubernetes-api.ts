@@ -1,13 +1,13 @@
 // The few calls that a job makes to the Kubernetes API, as its service account.
 import * as Type from 'typebox';
+import { print } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import { parseJsonFile } from '#base/json/schema.ts';
 import { readText } from '#certs-tool/files.ts';
 import { ApiClient, type ApiRequest } from '#cli/client/api-client.ts';
 import type { Release } from '#cli/kubernetes/release.ts';
-import { print } from '#command-line/process-io.ts';
 import { formatAddress } from '#config/config.ts';
 import { processEnvironment } from '#config/process-environment.ts';
-import { CodedError } from '#errors.ts';
-import { parseJsonFile } from '#json/schema.ts';
 
 /** The decoded content of a Secret, by key. */
 export type SecretTexts = Readonly<Record<string, string>>;

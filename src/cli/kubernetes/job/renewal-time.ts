@@ -1,5 +1,5 @@
 // When a job replaces a certificate or a token.
-import { backdateMs } from '#tls/certificate.ts';
+import { backdateMs } from '#security/tls/certificate.ts';
 
 /**
  * True after a third of the lifetime, which leaves time for failed jobs and for applications that

@@ -1,8 +1,9 @@
 // One run of the chart's Job or CronJob. It can be interrupted and repeated at any point.
+
+import { print } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
 import { parsePodConfigs } from '#cli/kubernetes/pod-config.ts';
 import type { Release } from '#cli/kubernetes/release.ts';
-import { print } from '#command-line/process-io.ts';
-import { CodedError } from '#errors.ts';
 import { issueCertificates } from './certificates.ts';
 import { askForMembers, refuseDroppedMembers } from './dropped-members.ts';
 import { KubernetesApi } from './kubernetes-api.ts';

@@ -1,9 +1,9 @@
 // Renews the token of a user without a moment in which its Secret holds one that a node refuses.
 // A successor first enters the auth file, and a later job hands it to the application.
 import { hash } from 'node:crypto';
-import type { TokenEntry } from '#auth/auth-file-schema.ts';
-import { newToken } from '#auth/credentials.ts';
-import { cryptoRandom } from '#io/random.ts';
+import { cryptoRandom } from '#base/io/random.ts';
+import type { TokenEntry } from '#security/auth/auth-file-schema.ts';
+import { newToken } from '#security/auth/credentials.ts';
 import type { SecretTexts } from './kubernetes-api.ts';
 import { isRenewalDue } from './renewal-time.ts';
 

@@ -2,7 +2,7 @@
 // file can both change them, and a job must never widen them unasked. So, like `kubectl apply`, it
 // compares the values with those that it applied last.
 import { isDeepStrictEqual } from 'node:util';
-import { CodedError } from '#errors.ts';
+import { CodedError } from '#base/errors.ts';
 
 /** An entry of the auth file without its name, password and tokens. */
 export type Rights = Readonly<Record<string, unknown>>;

@@ -2,15 +2,15 @@
 // with the credentials of each. Other users in the file are the operator's, and are left alone.
 // A user that the operator has removed from the file stays removed.
 import { hash, randomBytes } from 'node:crypto';
-import { lenientRules, parseAuthFile } from '#auth/auth-file.ts';
-import type { UserEntry } from '#auth/auth-file-schema.ts';
-import { hashPassword } from '#auth/hash-password.ts';
+import { report } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import { parseDurationMs } from '#base/text/duration.ts';
 import { adminName } from '#cli/initial-files.ts';
 import { type Release, urlOf } from '#cli/kubernetes/release.ts';
 import { formatUsers, parseUsers } from '#cli/users/auth-file-edit.ts';
-import { report } from '#command-line/process-io.ts';
-import { CodedError } from '#errors.ts';
-import { parseDurationMs } from '#text/duration.ts';
+import { lenientRules, parseAuthFile } from '#security/auth/auth-file.ts';
+import type { UserEntry } from '#security/auth/auth-file-schema.ts';
+import { hashPassword } from '#security/auth/hash-password.ts';
 import type { Secrets, SecretTexts } from './kubernetes-api.ts';
 import { isChartToken, renewTokens } from './tokens.ts';
 import { mergeRights, permissionsOf, type Rights } from './user-rights.ts';

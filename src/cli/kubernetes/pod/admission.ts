@@ -2,6 +2,10 @@
 // the leader's sidecar admits it as `stockade admit --node` does. No member is ever removed or
 // replaced here: only the operator knows whether its volume is really lost.
 import { randomUUID } from 'node:crypto';
+import { report } from '#base/command-line/process-io.ts';
+import { CodedError, toCodedError } from '#base/errors.ts';
+import type { NodeName } from '#base/identity/names.ts';
+import { systemEffects } from '#base/io/effects.ts';
 import { unlessStopped, withLocalNode } from '#cli/cluster/admin-client.ts';
 import type { Pod } from '#cli/kubernetes/release.ts';
 import { initialMemberOf } from '#cluster/bootstrap/initial-configuration.ts';
@@ -17,14 +21,10 @@ import {
 } from '#cluster/bootstrap/introduction-exchange.ts';
 import { staticDiscovery } from '#cluster/discovery/discovery.ts';
 import type { MemberRefusal } from '#cluster/membership/members.ts';
-import { report } from '#command-line/process-io.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { readDirectoryIdentity } from '#data-directory/node-files.ts';
-import { openPeerMaterial } from '#data-directory/tls-material.ts';
-import { CodedError, toCodedError } from '#errors.ts';
-import type { NodeName } from '#identity/names.ts';
-import { systemEffects } from '#io/effects.ts';
-import { openPeerListener } from '#transport/peer-listener.ts';
+import { readDirectoryIdentity } from '#config/data-directory/node-files.ts';
+import { openPeerMaterial } from '#config/data-directory/tls-material.ts';
+import { openPeerListener } from '#replication/transport/peer-listener.ts';
 import { repeatUntil } from './repeat.ts';
 
 const run = randomUUID();

@@ -1,16 +1,16 @@
 // Runs a command while the pod's node is stopped. The container's script (files/node.sh of the
 // chart) outlives a node that was stopped in this way, and the next start waits for the command.
 import { spawnSync } from 'node:child_process';
+import { exitCodes } from '#base/command-line/exit-code.ts';
+import { report } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
+import { systemClock } from '#base/io/clock.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { isProcessAlive } from '#base/io/proc.ts';
+import { pollUntil } from '#base/io/timers.ts';
+import { writeFileAtomically } from '#base/io/write-file-atomically.ts';
 import { exists, readText } from '#certs-tool/files.ts';
 import { paths } from '#cli/kubernetes/paths.ts';
-import { exitCodes } from '#command-line/exit-code.ts';
-import { report } from '#command-line/process-io.ts';
-import { CodedError } from '#errors.ts';
-import { systemClock } from '#io/clock.ts';
-import { systemEffects } from '#io/effects.ts';
-import { isProcessAlive } from '#io/proc.ts';
-import { pollUntil } from '#io/timers.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
 
 const stopMsMax = 30_000;
 

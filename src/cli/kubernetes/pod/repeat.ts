@@ -1,8 +1,8 @@
 // Repeats a step of a pod. An exit would make the kubelet wait for up to five minutes.
-import { report } from '#command-line/process-io.ts';
-import { CodedError, describeFailure, messageOf } from '#errors.ts';
-import { systemClock } from '#io/clock.ts';
-import { pollUntil } from '#io/timers.ts';
+import { report } from '#base/command-line/process-io.ts';
+import { CodedError, describeFailure, messageOf } from '#base/errors.ts';
+import { systemClock } from '#base/io/clock.ts';
+import { pollUntil } from '#base/io/timers.ts';
 
 const intervalMs = 2000;
 

@@ -2,12 +2,12 @@
 // never updates a file that is mounted alone (subPath). So this container mounts the keys of all
 // pods, and passes on only its own.
 import { join } from 'node:path';
+import { report } from '#base/command-line/process-io.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { writeFileAtomically } from '#base/io/write-file-atomically.ts';
 import { exists, readText } from '#certs-tool/files.ts';
 import { paths, peerPaths } from '#cli/kubernetes/paths.ts';
 import { parseRelease, podsOf } from '#cli/kubernetes/release.ts';
-import { report } from '#command-line/process-io.ts';
-import { systemEffects } from '#io/effects.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
 import { admitWaitingPods } from './admission.ts';
 import { repeatUntil } from './repeat.ts';
 

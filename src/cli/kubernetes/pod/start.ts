@@ -1,20 +1,20 @@
 // Prepares the node of a pod, and replaces this process with it.
 import { isIPv6 } from 'node:net';
 import { dirname } from 'node:path';
+import { CodedError } from '#base/errors.ts';
+import { systemEffects } from '#base/io/effects.ts';
+import { createDirectories, systemFiles } from '#base/io/file-system.ts';
+import { writeFileAtomically } from '#base/io/write-file-atomically.ts';
 import { exists, readText } from '#certs-tool/files.ts';
 import { paths } from '#cli/kubernetes/paths.ts';
 import { formatPodConfig } from '#cli/kubernetes/pod-config.ts';
 import { parseRelease, podsOf, type Release } from '#cli/kubernetes/release.ts';
 import { readNodeConfig } from '#cli/node-config.ts';
 import type { NodeConfig } from '#config/config.ts';
+import { maybeCreateIdentity } from '#config/data-directory/create-identity.ts';
+import { readIdentity } from '#config/data-directory/node-files.ts';
 import { processEnvironment } from '#config/process-environment.ts';
-import { maybeCreateIdentity } from '#data-directory/create-identity.ts';
-import { readIdentity } from '#data-directory/node-files.ts';
-import { CodedError } from '#errors.ts';
-import { systemEffects } from '#io/effects.ts';
-import { createDirectories, systemFiles } from '#io/file-system.ts';
-import { writeFileAtomically } from '#io/write-file-atomically.ts';
-import { peerCertificateIdentity } from '#tls/material.ts';
+import { peerCertificateIdentity } from '#security/tls/material.ts';
 import { waitForCluster } from './admission.ts';
 import { isKeptOffline } from './offline.ts';
 import { repeatUntil } from './repeat.ts';

@@ -1,5 +1,6 @@
 // Exports all matching rows of a table. It never saves only a part of them.
 import { useEffect, useState } from 'preact/hooks';
+import { formatBytes } from '#base/text/size.ts';
 import { resultBytesMax, resultRowsMax, runOwnQuery } from '#console/api/hrana.ts';
 import type { Table } from '#console/sql/table.ts';
 import { quoteName, toCsv, toJson } from '#console/sql/values.ts';
@@ -8,7 +9,6 @@ import { Command } from '#console/widgets/command.tsx';
 import { formatCount, plural } from '#console/widgets/format.ts';
 import { messageOf } from '#console/widgets/load.ts';
 import { saveFile } from '#console/widgets/save-file.ts';
-import { formatBytes } from '#text/size.ts';
 
 const encoders = { CSV: toCsv, JSON: toJson };
 

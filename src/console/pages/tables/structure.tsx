@@ -1,11 +1,12 @@
 // A table's columns, indexes, foreign keys and definition.
+
+import { formatBytes } from '#base/text/size.ts';
 import { queryWith } from '#console/api/hrana.ts';
 import { canFollow, type ForeignKey } from '#console/sql/foreign-keys.ts';
 import type { Table } from '#console/sql/table.ts';
 import { literalOf } from '#console/sql/values.ts';
 import { Badge, Card, List } from '#console/widgets/basics.tsx';
 import { useLoad } from '#console/widgets/load.ts';
-import { formatBytes } from '#text/size.ts';
 import { linkTo } from './address.ts';
 
 const actionColumns = {

@@ -16,7 +16,7 @@ import {
 import { Button, Empty, Icon, Notice, Segments, Spinner } from '#console/widgets/basics.tsx';
 import { formatCompact } from '#console/widgets/format.ts';
 import { useLoad } from '#console/widgets/load.ts';
-import { foldCase } from '#sql/names.ts';
+import { foldCase } from '#db/sql/names.ts';
 import { addressFrom, linkTo, type TableAddress } from './address.ts';
 import { TableRows } from './rows.tsx';
 import { Structure } from './structure.tsx';

@@ -1,0 +1,182 @@
+// The webhook's HTTP client. It requires TLS 1.2 or newer, follows no redirects, and limits the
+// time and size of responses. Errors never contain secrets.
+import { createHmac } from 'node:crypto';
+import type { ClientRequest, IncomingMessage } from 'node:http';
+import { Agent, request as secureRequest } from 'node:https';
+import { CodedError, messageOf } from '#base/errors.ts';
+import { type FileSystem, readStart, systemErrorCode } from '#base/io/file-system.ts';
+import { plainHttp } from '#base/io/plain-http.ts';
+import { readPrivateFile } from '#base/io/private-path.ts';
+import type { WebhookSettings } from '#config/settings.ts';
+import { jobChainBytes, withBoundedContext } from '#security/tls/secure-context.ts';
+import { responseBytesMax, secretBytesMax } from './limits.ts';
+
+/** Shorter keys can be guessed. */
+const signatureKeyLengthMin = 32;
+
+const readSecret = (path: string | undefined, files: FileSystem): string | undefined => {
+  if (path === undefined) return undefined;
+  const text = readPrivateFile(path, secretBytesMax, files).toString('utf8').trim();
+  if (text !== '' && !/[^\x21-\x7e]/.test(text)) return text;
+  throw new CodedError('config_invalid', `${path} does not contain a valid key`, {
+    hint: 'Use one line of printable characters without spaces.',
+  });
+};
+
+/** Enough for a long certificate chain. */
+const pemBytesMax = 65_536;
+
+const readPem = (path: string | undefined, files: FileSystem): string | undefined => {
+  if (path === undefined) return undefined;
+  return readStart(path, pemBytesMax, files, 'read-through-link').toString();
+};
+
+/** What the files of the settings held when they were last read. */
+interface Credentials {
+  readonly agent: Agent;
+  readonly signatureKey: string | undefined;
+  readonly bearer: string | undefined;
+}
+
+const readCredentials = (settings: WebhookSettings, files: FileSystem): Credentials => {
+  const { tls, signatureKeyFile, bearerFile } = settings;
+  const signatureKey = readSecret(signatureKeyFile, files);
+  if ((signatureKey?.length ?? signatureKeyLengthMin) < signatureKeyLengthMin) {
+    throw new CodedError('config_invalid', `the key in ${signatureKeyFile} is too short`, {
+      hint: `Use at least ${signatureKeyLengthMin} characters: openssl rand -hex 32.`,
+    });
+  }
+  const bearer = readSecret(bearerFile, files);
+  const key = tls.key === undefined ? undefined : readPrivateFile(tls.key, pemBytesMax, files);
+  const options = {
+    ca: readPem(tls.ca, files),
+    cert: readPem(tls.certificate, files),
+    key: key?.toString('utf8'),
+    servername: tls.serverName,
+  };
+  const tlsOptions = Object.fromEntries(
+    Object.entries(options).filter(([, value]) => value !== undefined),
+  );
+  const agent = new Agent({
+    keepAlive: true,
+    maxSockets: 1,
+    ...withBoundedContext({ minVersion: 'TLSv1.2', ...tlsOptions }, jobChainBytes),
+  });
+  return { agent, signatureKey, bearer };
+};
+
+/** Why a request did not get a 2xx response. */
+export interface PostFailure {
+  /**
+   * `unfinished`: the receiver ran out of time or closed the connection, which the size of the body
+   * may have caused.
+   */
+  readonly kind: 'too-large' | 'unfinished' | 'other';
+  readonly message: string;
+}
+
+/** By HTTP status or system error code. */
+const failureKinds = new Map<number | string | undefined, PostFailure['kind']>([
+  [413, 'too-large'],
+  [408, 'unfinished'],
+  [504, 'unfinished'],
+  ['ECONNRESET', 'unfinished'],
+  ['EPIPE', 'unfinished'],
+]);
+
+const failureOfStatus = (status: number): PostFailure | undefined =>
+  status >= 200 && status < 300
+    ? undefined
+    : { kind: failureKinds.get(status) ?? 'other', message: `the receiver returned ${status}` };
+
+const failureOfError = (error: Error): PostFailure => ({
+  kind: failureKinds.get(systemErrorCode(error)) ?? 'other',
+  message: error.message || String(error),
+});
+
+/** Sends to one receiver, one request at a time. */
+export class WebhookClient {
+  readonly #settings: WebhookSettings;
+  readonly #files: FileSystem;
+  readonly #wallMs: () => number;
+  #credentials: Credentials;
+  /** That of the last request, which a reload must not interrupt. */
+  #agentInUse: Agent | undefined;
+
+  /** Reads keys. @throws CodedError `config_invalid`, `file_permissions` */
+  constructor(settings: WebhookSettings, files: FileSystem, wallMs: () => number) {
+    this.#settings = settings;
+    this.#files = files;
+    this.#wallMs = wallMs;
+    this.#credentials = readCredentials(settings, files);
+  }
+
+  /** Reads keys and certificates again. @throws as the constructor, and keeps the previous ones */
+  reload(): void {
+    this.#credentials = readCredentials(this.#settings, this.#files);
+  }
+
+  /** Resolves to undefined for a 2xx response. After a failure, it reloads. */
+  async post(body: Buffer): Promise<PostFailure | undefined> {
+    const failure = await this.#send(body);
+    if (failure === undefined) return undefined;
+    try {
+      // Receivers refuse an outdated secret with all kinds of statuses, or in the TLS handshake.
+      this.reload();
+      return failure;
+    } catch (error) {
+      return { ...failure, message: `${failure.message}, and ${messageOf(error)}` };
+    }
+  }
+
+  #send(body: Buffer): Promise<PostFailure | undefined> {
+    const { agent } = this.#credentials;
+    if (agent !== this.#agentInUse) this.#agentInUse?.destroy();
+    this.#agentInUse = agent;
+    return new Promise((resolve) => {
+      const { endpoint, transmitTimeoutMs } = this.#settings;
+      const url = new URL(endpoint);
+      const options = { method: 'POST', headers: this.#headers(body) };
+      const request: ClientRequest =
+        url.protocol === 'https:'
+          ? secureRequest(url, { ...options, agent })
+          : plainHttp.request(url, options);
+      const finish = (failure: PostFailure | undefined): void => {
+        clearTimeout(timer);
+        resolve(failure);
+      };
+      const timer = setTimeout(() => {
+        finish({ kind: 'unfinished', message: `no response within ${transmitTimeoutMs} ms` });
+        request.destroy();
+      }, transmitTimeoutMs);
+      request.on('error', (error) => finish(failureOfError(error)));
+      request.on('response', (response: IncomingMessage) => {
+        let bytes = 0;
+        response.on('data', (chunk: Buffer) => {
+          bytes += chunk.length;
+          if (bytes > responseBytesMax) request.destroy();
+        });
+        response.on('error', () => undefined);
+        response.on('close', () => finish(failureOfStatus(response.statusCode ?? 0)));
+      });
+      request.end(body);
+    });
+  }
+
+  #headers(body: Buffer): Record<string, string> {
+    const { bearer, signatureKey } = this.#credentials;
+    const headers: Record<string, string> = {
+      'Content-Type': 'application/json',
+      'Content-Length': String(body.length),
+    };
+    if (bearer !== undefined) headers['Authorization'] = `Bearer ${bearer}`;
+    if (signatureKey === undefined) return headers;
+    const seconds = Math.floor(this.#wallMs() / 1000);
+    const signature = createHmac('sha256', signatureKey)
+      .update(`${seconds}.`)
+      .update(body)
+      .digest('hex');
+    headers['X-Stockade-Signature'] = `t=${seconds},v1=${signature}`;
+    return headers;
+  }
+}

@@ -1,0 +1,54 @@
+// Finds the pinned Node.js. This file must run on Node.js 20, before any package is installed.
+import { existsSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { fail, runtimePackage } from './platform.mjs';
+
+/** The project's root directory: the one that holds package.json. */
+export const root = join(dirname(fileURLToPath(import.meta.url)), '../..');
+
+/** Whether this is the repository, as opposed to the installed npm package. */
+export const isCheckout = existsSync(join(root, 'tools', 'bundle.mjs'));
+
+/** The oldest major version of Node.js that can load Stockade's sources. */
+const nodeMajorMin = 24;
+
+/** In the repository, the runtime is an optional dependency. */
+const nodeOfCheckout = () => {
+  const pinned = join(root, 'node_modules', runtimePackage, 'bin', 'node');
+  if (existsSync(pinned)) return pinned;
+  // `stockade run` compares its exact version with the pin.
+  if (Number.parseInt(process.versions.node, 10) >= nodeMajorMin) return process.execPath;
+  return fail(`the pinned Node.js is not installed. Run \`npm ci --include=optional\` in ${root}.`);
+};
+
+/**
+ * The npm package downloads its runtime on first use. As a dependency, the runtime would be linked
+ * to the application's node_modules/.bin/node, and would then run all of its npm scripts.
+ */
+const nodeOfPackage = async () => {
+  /** @type {{ runtimes: { name: string, version: string, integrity: string }[] }} */
+  const { runtimes } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  const locked =
+    runtimes.find(({ name }) => name === runtimePackage) ??
+    fail(`package.json does not list ${runtimePackage}. Install Stockade again.`);
+  const directory = join(root, 'runtime', `${locked.name}-${locked.version}`);
+  const pinned = join(directory, 'bin', 'node');
+  if (existsSync(pinned)) return pinned;
+  if (process.versions.node === locked.version) return process.execPath;
+  process.stderr.write(`stockade: fetching its own Node.js ${locked.version} (once) ...\n`);
+  const { fetchPackage } = await import('./fetch-package.mjs');
+  try {
+    fetchPackage(locked, directory, ['bin/node', 'LICENSE']);
+  } catch (error) {
+    const { message } = /** @type {Error} */ (error);
+    fail(
+      `Node.js ${locked.version} could not be installed: ${message}\n` +
+        `Run \`stockade --version\` once with access to npm's registry, as a user who can write to ${root}.`,
+    );
+  }
+  return pinned;
+};
+
+/** Resolves to the path of the Node.js that runs Stockade, or exits with an error. */
+export const findNode = async () => (isCheckout ? nodeOfCheckout() : await nodeOfPackage());

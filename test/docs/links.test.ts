@@ -64,6 +64,19 @@ test('every cited page of the manual exists, and has the quoted heading', () => 
   );
 });
 
+test('every path of the repository that a page or an npm script names exists', () => {
+  const repositoryPath = /(?<![\w/.-])(?:src|test|tools|certs-tool)\/[\w./-]*\w/g;
+  const pages = files.filter((file) => file.endsWith('.md') && !file.endsWith('ORIGIN.md'));
+  const mentions = [...pages, 'package.json'].flatMap((file) =>
+    (read(file).match(repositoryPath) ?? []).map((path) => ({ file, path })),
+  );
+  assert.ok(mentions.length > 50);
+  assert.deepEqual(
+    mentions.filter(({ path }) => !resolves(path, undefined)),
+    [],
+  );
+});
+
 test('the index lists every guide and reference page', () => {
   const index = read('docs/README.md');
   const pages = ['docs/guides', 'docs/reference'].flatMap(filesIn);

@@ -1,15 +1,24 @@
 // Checks every import in src and certs-tool against the layer table, and for cycles.
 import assert from 'node:assert/strict';
-import { posix } from 'node:path';
+import { readdirSync, readFileSync } from 'node:fs';
+import { join, posix } from 'node:path';
 import { test } from 'node:test';
 import {
   allowedImporters,
   forbiddenImports,
   layers,
   moduleRules,
+  parts,
   pureLayers,
 } from './layer-table.ts';
-import { codeOf, type Import, importsOf, type SourceFile, sourceFiles } from './source-text.ts';
+import {
+  codeOf,
+  type Import,
+  importsOf,
+  root,
+  type SourceFile,
+  sourceFiles,
+} from './source-text.ts';
 
 /** A path as the table names it, without the `src/` prefix. */
 const tablePathOf = (path: string): string => path.replace(/^src\//, '');
@@ -98,6 +107,31 @@ test('every import in src and certs-tool follows the layer table', () => {
 
 test('every directory of src is a layer of the table', () => {
   for (const { path } of sources) assert.ok(layerOf(tablePathOf(path)) !== '', path);
+});
+
+const partsOfSrc = Object.keys(parts).filter((part) => part !== 'certs-tool');
+
+test('src/README.md and the architecture page list the parts in the order of the table', () => {
+  const listedIn = (page: string, name: RegExp) =>
+    readFileSync(join(root, page), 'utf8').match(name)?.toReversed();
+  assert.deepEqual(listedIn('src/README.md', /^\w+(?=\/ )/gm), partsOfSrc);
+  assert.deepEqual(listedIn('docs/internals/architecture.md', /(?<=^\| `)\w+/gm), partsOfSrc);
+});
+
+test('test has a directory for each part, and otherwise only those that span the parts', () => {
+  const spanning = [
+    'conformance',
+    'data',
+    'docs',
+    'e2e',
+    'orms',
+    'sim',
+    'structure',
+    'support',
+    'tools',
+  ];
+  const entries = readdirSync(join(root, 'test')).filter((name) => !name.startsWith('.'));
+  assert.deepEqual(entries.sort(), [...Object.keys(parts), ...spanning].sort());
 });
 
 test('imports that violate a layer or module rule, or use ../, are reported', () => {

@@ -68,10 +68,15 @@ export const allowedImporters: Readonly<Record<string, readonly string[]>> = {
   'base/command-line': ['certs-tool', 'cli'],
 };
 
+const layersWithEffects = layers.filter((layer) => !pureLayers.includes(layer));
 const browserLayers = ['base', 'base/text', 'base/identity', 'base/json', 'db/sql'];
 
 /** Lower layers that a layer must not import either. */
 export const forbiddenImports: Readonly<Record<string, readonly string[]>> = {
+  raft: layersWithEffects,
+  // Its callers pass it effects, whose types are in base/io.
+  protocol: layersWithEffects.filter((layer) => layer !== 'base/io'),
+  'db/sql': layers.filter((layer) => !browserLayers.includes(layer)),
   console: layers.filter((layer) => !browserLayers.includes(layer)),
   http: [
     ...layers.filter((layer) => layer.startsWith('db/') && layer !== 'db/sql'),
@@ -92,9 +97,7 @@ export interface ModuleRule {
 }
 
 /** All directories that may have side effects. */
-const impureLayers = layers
-  .filter((layer) => !pureLayers.includes(layer))
-  .map((layer) => `${layer}/`);
+const impureLayers = layersWithEffects.map((layer) => `${layer}/`);
 
 /** The directories that open databases. */
 const sqliteLayers = impureLayers.filter((layer) => /^db\/(?!workers)/.test(layer));

@@ -146,6 +146,7 @@ test('imports that violate a layer or module rule, or use ../, are reported', ()
     ['src/db/sqlite/x.ts', "export { engine } from './engine.ts';"],
     ['src/db/sqlite/x.ts', "export * from './engine.ts';"],
     ['src/db/sqlite/x.ts', "import { engine } from './engine';"],
+    ['src/db/sql/x.ts', "import { spawnChild } from '#base/ipc/child.ts';"],
     ['src/base/x.ts', "import { clock } from './io/clock.ts';"],
     ['src/db/workers/x.ts', "import Database from 'better-sqlite3';"],
     ['src/db/workers/x.ts', "import { Auth } from '#security/auth/auth.ts';"],

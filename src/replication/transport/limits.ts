@@ -1,4 +1,4 @@
-// Limits and timeouts of the transport. Those shared with other directories are in #limits.ts.
+// Limits and timeouts of the transport. Those shared with other parts are in src/base/limits.ts.
 
 const kib = 1024;
 const mib = 1024 * kib;

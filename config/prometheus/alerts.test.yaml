@@ -230,7 +230,7 @@ tests:
           - exp_labels: { severity: page, instance: n1, alarm: users_differ }
             exp_annotations:
               summary: n1 has the alarm users_differ
-              action: Run `stockade status` on that node to see the message. Give all nodes the same auth file. A revoked credential may still work. See docs/guides/users.md#replicated-users
+              action: Run `stockade status` on that node to see the message. Give all nodes the same auth file. A revoked credential may still work. See docs/guides/users.md#distributing-the-file-yourself
 
   # Clusters are told apart by job, by cluster, or by the labels of the Helm chart.
   - interval: 15s

@@ -363,7 +363,7 @@ groups:
         labels: { severity: page, alarm: users_differ }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Run `stockade status` on that node to see the message. Give all nodes the same auth file. A revoked credential may still work. See docs/guides/users.md#replicated-users"
+          action: "Run `stockade status` on that node to see the message. Give all nodes the same auth file. A revoked credential may still work. See docs/guides/users.md#distributing-the-file-yourself"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="disk_slow"} == 1
         for: 2m

@@ -122,7 +122,7 @@ const table = {
     severity: 'page',
     alertAfterMinutes: 3,
     action: 'Give all nodes the same auth file. A revoked credential may still work.',
-    guide: 'docs/guides/users.md#replicated-users',
+    guide: 'docs/guides/users.md#distributing-the-file-yourself',
   },
   disk_slow: {
     severity: 'ticket',

@@ -197,7 +197,7 @@ spec:
           labels: { severity: page, alarm: users_differ }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Run `stockade status` in that pod to see the message. Give all nodes the same auth file. A revoked credential may still work. See docs/guides/users.md#replicated-users"
+            action: "Run `stockade status` in that pod to see the message. Give all nodes the same auth file. A revoked credential may still work. See docs/guides/users.md#distributing-the-file-yourself"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="disk_slow", {{ $cluster }}} == 1
           for: 2m

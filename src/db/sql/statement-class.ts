@@ -83,8 +83,8 @@ const fixedResponses: ReadonlyMap<string, string> = new Map([
 ]);
 
 /**
- * A query with `FROM pragma_database_list` replaced by the pragma's fixed response. The real table
- * shows file names, so every other use of its name is refused.
+ * A query with the table `pragma_database_list` replaced by the pragma's fixed response. The real
+ * table shows file names, so every other use of its name is refused.
  */
 export const withDatabaseList = (text: string, tokens: readonly Token[]): string => {
   if (!/^(?:SELECT|WITH)$/.test(keywordOf(text, tokens[0]))) return text;

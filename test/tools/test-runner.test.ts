@@ -30,6 +30,7 @@ const run = (
     timeoutMsOf: () => 600_000,
     isRequired: (file) => file === 'required.cjs',
     print: () => undefined,
+    signal: t.signal,
     ...overrides,
   });
 };
@@ -68,6 +69,21 @@ for (const [what, body, report] of [
     }
   });
 }
+
+test('a file runs in a session of its own, until the run is aborted', async (t) => {
+  const body = `const fields = require('node:fs').readFileSync('/proc/self/stat', 'utf8').split(') ')[1];
+    console.error('leads:', Number(fields.split(' ')[3]) === process.pid);
+    return new Promise(() => setInterval(() => {}, 1000));`;
+  const stop = new AbortController();
+  let output = '';
+  const print = (text: string): void => {
+    output += text;
+    if (/leads: \w+\n/.test(output)) stop.abort();
+  };
+  const { results } = await run(t, { 'waits.cjs': body }, { print, signal: stop.signal });
+  assert.match(output, /leads: true/);
+  assert.equal(results[0]?.failed, 1);
+});
 
 test('without time, a required file still runs, and the others are named', async (t) => {
   const summary = describeRun(

@@ -12,6 +12,7 @@
 // from their sources instead.
 import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, statSync } from 'node:fs';
+import { constants } from 'node:os';
 import { join, relative, resolve } from 'node:path';
 import { currentPrograms } from '../bundle.mjs';
 import { root } from '../launcher/find-node.mjs';
@@ -65,6 +66,13 @@ const fromSources = process.env['STOCKADE_TEST_SOURCES'] === '1';
 const commit = spawnSync('git', ['rev-parse', 'HEAD'], { cwd: root, encoding: 'utf8' }).stdout;
 const preload = new URL('./preload.mjs', import.meta.url);
 preload.searchParams.set('packages', await bundlePackages());
+
+const exiting = new AbortController();
+process.once('exit', () => exiting.abort());
+for (const signal of /** @type {const} */ (['SIGINT', 'SIGTERM', 'SIGHUP'])) {
+  process.on(signal, () => process.exit(128 + constants.signals[signal]));
+}
+
 const run = await runFiles({
   files: inOrderOf(commit ?? '', files),
   directory: root,
@@ -80,6 +88,7 @@ const run = await runFiles({
   isRequired,
   timeoutMsOf: (file) => 60_000 * Number(timeout ?? timeoutMinutesOf(file)),
   print: (text) => process.stdout.write(text),
+  signal: exiting.signal,
 });
 process.stdout.write(describeRun(run));
 process.exitCode = run.results.every(({ failed }) => failed === 0) ? 0 : 1;

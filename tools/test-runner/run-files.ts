@@ -1,6 +1,6 @@
 // Runs test files side by side, as many as keep the cores busy, and reports where the time went.
 import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
+import { addAbortListener, once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { availableParallelism, cpus } from 'node:os';
 import { createInterface } from 'node:readline';
@@ -21,6 +21,8 @@ export interface RunOptions {
   /** The time for each test of a file, including its subtests. */
   readonly timeoutMsOf: (file: string) => number;
   readonly print: (text: string) => void;
+  /** Kills the running files. Abort it before an early exit: Ctrl-C does not reach them. */
+  readonly signal: AbortSignal;
 }
 
 export interface FileResult {
@@ -107,7 +109,11 @@ const runFile = async (file: string, options: RunOptions): Promise<FileResult> =
     cwd: directory,
     env: { ...environment, NODE_TEST_CONTEXT: undefined },
     stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
+    // With autogroups, Linux divides the CPU among sessions (sched(7)). In the runner's session,
+    // all files with their clients and servers would get as much as one child process of a node.
+    detached: true,
   });
+  using _abort = addAbortListener(options.signal, () => killWithDescendants(child));
   let output = '';
   const addOutput = (text: string): void => {
     output += text;

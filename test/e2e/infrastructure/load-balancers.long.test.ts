@@ -33,6 +33,10 @@ const streamModule = '/usr/lib/nginx/modules/ngx_stream_module.so';
 const writeIntervalMs = 200;
 /** Those of test/orms/clients/busy.mjs, and the WebSocket. */
 const callKinds = 7;
+const stopNoticeMs = 2000;
+/** The default at full size. Beside other tests, raised as the guide advises for a busy machine. */
+const drainMs = isFullSize ? 5000 : 12_000;
+const timers = `raft.electionMs: ${isFullSize ? 600 : steadyElectionMs}\nnode.drainMs: ${drainMs}\n`;
 
 interface Call {
   readonly kind: string;
@@ -44,8 +48,7 @@ interface Call {
 test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), async (t) => {
   await install(clients);
   const cluster = await Cluster.startEdited(
-    (text) =>
-      `${behindBalancer(text)}raft:\n  electionMs: ${isFullSize ? 600 : steadyElectionMs}\n`,
+    (text) => behindBalancer(text) + timers,
     ['--no-restart'],
     isFullSize ? programOfCommit(previousRelease) : undefined,
   );
@@ -264,7 +267,10 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
       startMs = performance.now();
       running[0]?.kill('SIGTERM');
       await eventually('the idle connection is closed', async () => kept.destroyed);
-      assert.ok(performance.now() - startMs >= 7000, 'it lasts for the notice and the drain');
+      assert.ok(
+        performance.now() - startMs >= stopNoticeMs + drainMs,
+        'it lasts for the notice and the drain',
+      );
     },
   );
   await Promise.all(running.map((node) => killAndWait(node, 'SIGKILL')));

@@ -15,7 +15,8 @@ export const startNode = (
   const child = spawn(
     runtimeOf(program),
     ['--disable-warning=ExperimentalWarning', program, 'run', '--config', config],
-    { stdio: ['ignore', 'ignore', stderr], env: { PATH: '/usr/bin:/bin' } },
+    // In a session of its own, as under `stockade up`, a node has its own share of the CPU.
+    { stdio: ['ignore', 'ignore', stderr], env: { PATH: '/usr/bin:/bin' }, detached: true },
   );
   t.after(() => child.kill('SIGKILL'));
   return child;

@@ -9,6 +9,7 @@ import { systemEffects } from '#base/io/effects.ts';
 import { residentBytesOf } from '#base/io/proc.ts';
 import { createLogger } from '#base/telemetry/logger.ts';
 import type { ReaderRows } from '#db/reader/reply-schemas.ts';
+import { authorizeCpuMsFor } from '#db/workers/reader/job-limits.ts';
 import { waitingJobsMax } from '#db/workers/reader/reader-jobs.ts';
 import { ReaderPool } from '#db/workers/reader/reader-pool.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
@@ -605,8 +606,11 @@ test('IPC-11 too large an authorization fails its request, and the reader stays'
     pool.authorize({ user: 'eve', rights: 'eve', requestId: 'r' }, { texts }, timeoutMs);
   await authorize(['SELECT 1']);
   const pids = pool.pids();
-  // The error of each text quotes the name of the missing table.
-  const reply = await authorize(Array.from({ length: 100 }, (_, at) => `SELECT ${at} FROM v`));
+  // The error of each text quotes the name of the missing table. That takes seconds of CPU time,
+  // which only long texts may use.
+  const texts = Array.from({ length: 100 }, (_, at) => `SELECT ${at} FROM v`.padEnd(4096));
+  assert.ok(authorizeCpuMsFor(texts) >= timeoutMs);
+  const reply = await authorize(texts);
   assert.equal('code' in reply && reply.code, 'result_too_large');
   assert.ok('authorizations' in (await authorize(['SELECT 1'])));
   assert.deepEqual(pool.pids(), pids);

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import { until } from '#test/replication/transport/nodes.ts';
 import { makeLeader, openNodePair, type PairedNode } from '#test/server/node-pair.ts';
 
@@ -40,6 +41,16 @@ const waitForRepair = async (follower: PairedNode, leader: PairedNode): Promise<
     'API servers clear their authorization caches',
   );
 };
+
+/** A repair is followed by a content check, whose entry must not land among those of a test. */
+const confirmRepair = (follower: PairedNode, leader: PairedNode): Promise<true> =>
+  eventually('a content check has confirmed the repair', async () => {
+    const request = { check: true, waitMs: callTimeoutMs };
+    const { calls } = follower.raftNode.peers;
+    await calls.call(leader.name, peerCalls.requestReport, request, callTimeoutMs);
+    const { witnesses } = leader.raftNode.checker;
+    return witnesses.unconfirmedIndex([leader.name, follower.name]) === undefined;
+  });
 
 test('after a repair snapshot, findings about the old data are ignored', async (t) => {
   const [first, second] = await openNodePair(t);
@@ -98,6 +109,7 @@ test('after a repair snapshot, findings about the old data are ignored', async (
     'a late order about replaced data beyond the snapshot is ignored, and a newer one is obeyed',
     async () => {
       await makeLeader(first, second);
+      await confirmRepair(second, first);
       first.halt();
       const { schemaIndex } = second.raftNode.state.view();
       const written = first.write('CREATE TABLE u (a)');

@@ -72,14 +72,15 @@ test('the checklist leads to three voters with backups, and a login for on call'
   await asOnCall('top');
   await assert.rejects(asOnCall('shell "SELECT 1"'), /permission/);
 
+  const [check = '', ...trialRestore] = nextBlock().split('\n');
   await eventually('there is a backup, and one voter may fail', async () => {
-    const report = await shell('n1', 'stockade check || true');
+    const report = await shell('n1', check).catch(() => '');
     return (
       /^ok +newest restorable moment/m.test(report) &&
-      /^ok .*survives 1/m.test(report) &&
+      /^ok .*survives 1 failure/m.test(report) &&
       !/^WRONG/m.test(report)
     );
   });
-  assert.match(await shell('n1', nextBlock()), /^ok .*survives 1 failure/m);
+  await shell('n1', trialRestore.join('\n'));
   assert.deepEqual(blocks, []);
 });

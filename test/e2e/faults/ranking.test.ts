@@ -71,7 +71,12 @@ test(
     assert.deepEqual(await cluster.waitForLeader(2, term), { at: 2, term: term + 1 });
     for (const node of nodes) await node.waitForAlarm('clock_differs');
 
-    await cluster.transferTo(1);
+    // Node 1 leads for only two seconds. `transferTo` could miss that, and transfer again.
+    await eventually('node 2 has handed over', async () => {
+      if ((await cluster.waitForLeader(2)).term > term + 1) return true;
+      await cluster.request(2, '/leader?wait', { body: '{"id":"n2"}' }).catch(() => undefined);
+      return false;
+    });
     assert.deepEqual(await cluster.waitForLeader(2, term + 2), { at: 2, term: term + 3 });
     await keepChecking(1, async () => assert.equal((await cluster.leadership(2))?.term, term + 3));
     for (const { process } of wrong)

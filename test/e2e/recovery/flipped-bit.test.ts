@@ -249,6 +249,8 @@ test('growing from one node and replacing a node are checked without an alarm', 
   await runs[2]?.stop();
   assert.equal((await stockade(['remove', 'n3', '--data', cluster.data(0)])).code, 0);
   await add(3, 'n4');
-  assert.equal(first.stderr.match(/content check finished/g)?.length, 3);
+  const loggedChecks = (): number => first.stderr.match(/content check finished/g)?.length ?? 0;
+  await eventually('the last check is logged', async () => loggedChecks() >= 3);
+  assert.equal(loggedChecks(), 3);
   for (const { stderr } of runs) assert.doesNotMatch(stderr, /"alarm":/);
 });

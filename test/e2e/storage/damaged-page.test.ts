@@ -51,6 +51,8 @@ test('a replica with a damaged page', async (t) => {
   const confirmCopies = () =>
     eventually('all nodes are equal', async () => {
       const { text } = await cluster.request(leader, '/consistency', { method: 'POST' });
+      // After a failed check, the report is that of the one before.
+      if (!text.includes('"content_error":"","running":false')) return false;
       return /"content":.*"result":"agree"/.test(text) && !text.includes('"digest":""');
     });
   const restartWithDamage = async (at: number, table: string): Promise<void> => {

@@ -139,6 +139,9 @@ const manifestSchema = Type.Object({
   recipients: Type.Optional(Type.Immutable(Type.Array(Type.String()))),
 });
 
+/** What the manifests of all formats have. */
+const anyManifestSchema = Type.Object({ format: count() });
+
 /** The origin and checksums of a backup. */
 export type Manifest = Readonly<Type.Static<typeof manifestSchema>>;
 
@@ -149,7 +152,7 @@ export const readManifest = async (store: BackupStore, name: string): Promise<Ma
       hint: 'Choose another backup with --name.',
     });
   const text = (await readObject(store, manifestNameOf(name), manifestBytesMax)).toString();
-  const { format } = parseJsonFile(Type.Object({ format: count() }), text, invalid).value;
+  const { format } = parseJsonFile(anyManifestSchema, text, invalid).value;
   refuseNewerFormat(`the backup ${name}`, format, manifestFormat);
   const manifest = parseJsonFile(manifestSchema, text, invalid).value;
   if (manifest.name !== name) throw invalid('it describes another backup');

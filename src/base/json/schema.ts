@@ -4,6 +4,8 @@
 //
 // The `title` of a schema completes the sentence "the field must be ...". Give one where the
 // keywords do not explain themselves, as with `pattern`.
+//
+// Ajv compiles each schema object once, and keeps it forever. So define a schema as a constant.
 import { Ajv, type ErrorObject, type Options } from 'ajv';
 import type { Static, TSchema } from 'typebox';
 import { invariant } from '#base/invariant.ts';

@@ -1,9 +1,11 @@
 // The runner of the test suites, on tiny test files.
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { temporaryDirectory } from '#test/db/support.ts';
+import { fillCompileCache } from '../../tools/test-runner/fill-compile-cache.ts';
 import {
   describeRun,
   type Run,
@@ -101,4 +103,17 @@ test('the fast suite and the simulator are required, and the order of the rest c
   assert.deepEqual(order.slice(0, 2).toSorted(), required);
   assert.deepEqual(order.toSorted(), files.toSorted());
   assert.notDeepEqual(order.slice(2), inOrderOf('another', files).slice(2));
+});
+
+test('filling the compile cache runs no file, and spares it the type stripper', (t) => {
+  const directory = temporaryDirectory(t);
+  const source = `process.getBuiltinModule('fs').writeFileSync('ran', '');
+    process.stdout.write(String(/amaro/.test(process.moduleLoadList.join())));`;
+  for (const file of ['cached.mts', 'other.mts']) writeFileSync(join(directory, file), source);
+  const environment = { NODE_COMPILE_CACHE: join(directory, 'cache') };
+  fillCompileCache({ files: ['cached.mts'], directory, nodeOptions: [], environment });
+  assert.equal(existsSync(join(directory, 'ran')), false);
+  const startsStripper = (file: string): string =>
+    execFileSync(process.execPath, [file], { cwd: directory, env: environment }).toString();
+  assert.deepEqual(['cached.mts', 'other.mts'].map(startsStripper), ['false', 'true']);
 });

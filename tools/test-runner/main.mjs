@@ -17,6 +17,7 @@ import { join, relative, resolve } from 'node:path';
 import { currentPrograms } from '../bundle.mjs';
 import { root } from '../launcher/find-node.mjs';
 import { bundlePackages } from './bundle-packages.ts';
+import { fillCompileCache } from './fill-compile-cache.ts';
 import { describeRun, runFiles } from './run-files.ts';
 import { inOrderOf, isLong, isRequired, timeoutMinutesOf } from './suites.ts';
 
@@ -73,7 +74,8 @@ for (const signal of /** @type {const} */ (['SIGINT', 'SIGTERM', 'SIGHUP'])) {
   process.on(signal, () => process.exit(128 + constants.signals[signal]));
 }
 
-const run = await runFiles({
+/** @type {import('./run-files.ts').RunOptions} */
+const options = {
   files: inOrderOf(commit ?? '', files),
   directory: root,
   nodeOptions: [
@@ -89,6 +91,11 @@ const run = await runFiles({
   timeoutMsOf: (file) => 60_000 * Number(timeout ?? timeoutMinutesOf(file)),
   print: (text) => process.stdout.write(text),
   signal: exiting.signal,
-});
+};
+if (files.length > 1) {
+  options.print(`test: compiling ${files.length} files ...\n`);
+  fillCompileCache(options);
+}
+const run = await runFiles(options);
 process.stdout.write(describeRun(run));
 process.exitCode = run.results.every(({ failed }) => failed === 0) ? 0 : 1;

@@ -78,6 +78,7 @@ test(
       return false;
     });
     assert.deepEqual(await cluster.waitForLeader(2, term + 2), { at: 2, term: term + 3 });
+    assert.match(faulty.node(1).process.stderr, new RegExp(`"role":"leader","term":${term + 2},`));
     await keepChecking(1, async () => assert.equal((await cluster.leadership(2))?.term, term + 3));
     for (const { process } of wrong)
       assert.doesNotMatch(process.stderr, /"clock_differs","msg":"alarm cleared"/);

@@ -37,8 +37,7 @@ export const checkLeadership = (world: World, clients: Workload): void => {
   const { voters } = leader.raft.membership;
   const faults = drawFaults(world, voters, leader.id);
   for (const fault of faults) queue.schedule(random.below(secondMs / 2), () => slow.begin(fault));
-  const seconds = faults.some(isHidden) ? observedSecondsIfHidden : observedSeconds;
-  const observation = observe(world, clients, seconds);
+  const observation = observe(world, clients, secondsToObserve(faults));
   const problem = problemOf(observation, faults, voters, leader.id);
   const description = faults.map(({ node, kind }) => `${kind} on ${node}`).join(', ');
   if (problem !== undefined) world.fail(`${problem}, with ${description} of ${voters.length}`);
@@ -89,11 +88,12 @@ const observe = (world: World, clients: Workload, seconds: number): Observation 
 };
 
 const problemOf = (
-  { changesAt, writePause, readPause, leader }: Observation,
+  observation: Observation,
   faults: readonly SlowFault[],
   voters: readonly NodeId[],
   firstLeader: NodeId,
 ): string | undefined => {
+  const { changesAt, writePause, readPause, leader } = observation;
   const faulty = new Set(faults.map(({ node }) => node));
   const shown = faults.filter(({ kind }) => faultKinds[kind] !== 'never');
   const hidden = faults.filter(isHidden);
@@ -102,7 +102,7 @@ const problemOf = (
   const changes = `the leader changes at ${changesAt.map(Math.round).join(', ')} s`;
 
   const lateChanges = changesAt.filter((at) => at > settleSeconds).length;
-  if (lateChanges > (hidden.length === 0 ? 0 : (observedSecondsIfHidden - settleSeconds) / 60))
+  if (lateChanges > lateChangesMax(observation, faults, voters))
     return `the leadership does not settle: ${changes}`;
   if (isSameOnAll && readPause > readPauseSecondsMax)
     return `reads have no leader for ${Math.round(readPause)} s`;
@@ -122,6 +122,24 @@ const problemOf = (
   if (changesAt.length > changesMax) return `needlessly, ${changes}`;
   return shown.some(({ node }) => node === leader) ? `${leader} stays the leader` : undefined;
 };
+
+/**
+ * While writes go on, only a hidden fault may move the leadership again, once a minute. While none
+ * succeeds, the voters search once a minute for one that can write, until those that have given up
+ * leave no quorum. A cluster with a fit quorum never gets that far: see `writePauseSecondsMax`.
+ */
+const lateChangesMax = (
+  { writePause }: Observation,
+  faults: readonly SlowFault[],
+  voters: readonly NodeId[],
+): number => {
+  const minutes = Math.floor(secondsToObserve(faults) / 60);
+  if (writePause > 60) return minutes * Math.max(1, voters.length - 2);
+  return faults.some(isHidden) ? minutes : 0;
+};
+
+const secondsToObserve = (faults: readonly SlowFault[]): number =>
+  faults.some(isHidden) ? observedSecondsIfHidden : observedSeconds;
 
 const isHidden = ({ kind }: SlowFault): boolean => faultKinds[kind] === 'while leading';
 

@@ -86,6 +86,10 @@ test('a blocked node gets a snapshot from a leader whose disk was once rolled ba
   runWorkloads(1_731_269_111);
 });
 
+test('an impaired leader does not hand back every minute to a node that fails when it leads', () => {
+  runWithSlowFaults(976_656_202);
+});
+
 test('the same seed gives the same run', () => {
   const [first, second] = [1, 2].map(() =>
     runSeed({ seed: 77, workload: 'sequencer', steps, trace: true }),

@@ -11,10 +11,10 @@
 // If both hold for `confirmTicks`, the leader transfers to the best voter. If its log no longer
 // reaches that voter, it steps down instead, and the others elect one of themselves.
 //
-// Every move goes to a better rank, so faults that stay with their machines cannot make the
-// leadership circle. But some faults show only while a node leads. A node that gave up therefore
-// keeps its rank until one leader has lasted a minute, or is only impaired once that leader's
-// writes advance. That is the only back-off.
+// Every move goes to a better rank, so the leadership cannot circle while the ranks stay as they
+// are. But some faults show only while a node leads. A node that gave up therefore keeps its rank
+// until one leader has lasted a minute, or is only impaired once that leader's writes advance.
+// Each time that it gives up again, it stays impaired for twice as long. That is the only back-off.
 //
 // An example with three voters, in which n1 leads:
 //
@@ -53,8 +53,9 @@ export interface RankingOptions {
 }
 
 /**
- * How long a node keeps its rank. The time doubles only for one that keeps giving up as impaired:
- * the leader's own work, such as a backup, may slow each disk in turn, and has to finish somewhere.
+ * How long a node that gave up stays impaired. The time doubles, so that an impaired leader, which
+ * still writes, tries that node less and less often. A worse rank lasts only `firstMs`, because a
+ * leader that cannot write must soon find out whether another node has recovered.
  */
 const memory: Backoff = { firstMs: 60_000, maxMs: 64 * 60_000 };
 
@@ -171,14 +172,16 @@ export class Ranking {
   #updateResignation(): void {
     const [rank, count] = [this.#givingUpAs, this.#resignation?.count ?? 0];
     if (rank !== undefined && this.#term.ticks === 0)
-      this.#resignation = { rank, count: rank === ranks.impaired ? count + 1 : 1 };
+      this.#resignation = { rank, count: count + 1 };
     else if (this.#termMs > 2 * backoffMs(memory, count)) this.#resignation = undefined;
   }
 
   /** Each change of leader starts this time again, or all who gave up would return at once. */
   get #rememberedRank(): Rank {
-    const { rank = ranks.fit, count = 0 } = this.#resignation ?? {};
-    return this.#termMs < backoffMs(memory, count) ? rank : ranks.fit;
+    if (this.#resignation === undefined) return ranks.fit;
+    const { rank, count } = this.#resignation;
+    if (this.#termMs < memory.firstMs) return rank;
+    return this.#termMs < backoffMs(memory, count) ? ranks.impaired : ranks.fit;
   }
 
   get #termMs(): number {

@@ -336,6 +336,25 @@ test('a node that gives up again stays impaired for twice as long each time', ()
   assert.deepEqual([giveUp(), giveUp(), giveUp()], [60, 120, 240]);
 });
 
+test('one that could not write does so too, but keeps that worse rank for only a minute', () => {
+  const { node, faults, watch, acknowledge, run, follow, tick } = createLeader();
+  const ticksAs = (rank: number): number => {
+    let ticks = 0;
+    for (; watch.report.rank === rank; tick()) ticks += 1;
+    return ticks;
+  };
+  for (const impairedTicks of [0, 60, 180]) {
+    faults.apiFailing = true;
+    assert.match(run(), /^transfers/);
+    faults.apiFailing = false;
+    follow();
+    tick();
+    assert.deepEqual([ticksAs(ranks.cannotWrite), ticksAs(ranks.impaired)], [60, impairedTicks]);
+    node.becomeLeader();
+    acknowledge();
+  }
+});
+
 test('slow syncs move the leadership if they last, and a quorum can vote in time', () => {
   const { watch, reports, alarms, run } = createLeader();
   const syncEvery2s = (tick: number): void => {

@@ -114,9 +114,15 @@ test('a client certificate logs in', async (t) => {
 test('a query is completed, run, explained and exported', async (t) => {
   const page = await openAsAdmin(t);
   await button(page, 'Insert an example').waitFor();
-  await typeSql(page, 'SELECT * FROM ');
-  await page.keyboard.type('InvoiceL');
-  await page.getByRole('option', { name: 'InvoiceLine' }).click();
+  const table = page.getByRole('option', { name: 'InvoiceLine' });
+  // CodeMirror parses for only 20 ms after a key, and offers no table if a busy machine misses that.
+  await eventually('the table is offered', async () => {
+    await typeSql(page, 'SELECT * FROM ');
+    await page.keyboard.type('InvoiceL');
+    await table.waitFor({ timeout: 3000 }).catch(() => undefined);
+    return table.isVisible();
+  });
+  await table.click();
   await page.keyboard.type(' WHERE Quan');
   await page.getByRole('option', { name: 'Quantity' }).click();
   assert.equal(await field(page, 'SQL').textContent(), 'SELECT * FROM InvoiceLine WHERE Quantity');

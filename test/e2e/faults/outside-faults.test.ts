@@ -158,8 +158,12 @@ test('faults outside the data directory', needsFileFaults, async (t) => {
   });
 
   await t.test('the store has an alarm until it responds again', async () => {
-    await leader.waitForAlarm('archive_failed');
+    // The first leader has given way if its API server took several seconds to restart.
+    const archiver = await eventually('the present leader has the alarm', async () => {
+      const node = faulty.node((await cluster.waitForLeader(leader.at)).at);
+      return node !== follower && (await node.alarms()).includes('archive_failed') && node;
+    });
     faulty.heal();
-    await leader.waitForAlarm('archive_failed', 'cleared');
+    await archiver.waitForAlarm('archive_failed', 'cleared');
   });
 });

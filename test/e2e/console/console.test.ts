@@ -115,7 +115,7 @@ test('a query is completed, run, explained and exported', async (t) => {
   const page = await openAsAdmin(t);
   await button(page, 'Insert an example').waitFor();
   const table = page.getByRole('option', { name: 'InvoiceLine' });
-  // CodeMirror parses for only 20 ms after a key, and offers no table if a busy machine misses that.
+  // CodeMirror parses for 20 ms after a key, and offers no table if a busy machine misses that.
   await eventually('the table is offered', async () => {
     await typeSql(page, 'SELECT * FROM ');
     await page.keyboard.type('InvoiceL');

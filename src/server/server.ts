@@ -308,10 +308,13 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
       certificates.stop();
       await admin.close();
       const { term } = node.raft.softState;
-      await Promise.all([
-        node.leadership.handOver(),
-        drains && apiServers.giveNotice(stopNoticeMs),
-      ]);
+      const handOver = async (): Promise<void> => {
+        await node.leadership.handOver();
+        // The successor may have stalled or lost its election. A node that drains as the leader
+        // keeps beginning transactions, which its exit then cuts off.
+        if (drains && node.leadership.isLeader) await node.leadership.handOver();
+      };
+      await Promise.all([handOver(), drains && apiServers.giveNotice(stopNoticeMs)]);
       // Release this process's copy of the socket, or clients could connect to an unserved port.
       handle.close();
       const endMs = effects.clock.monotonicMs() + drainMs;

@@ -104,6 +104,26 @@ test('planned changes of leader', async (t) => {
     await stopped;
   });
 
+  await t.test('a stopping leader whose transfer fails tries again before it drains', async () => {
+    await restart(1);
+    await waitUntilReady(cluster, 1);
+    await makeLeader(1);
+    // The transaction delays the transfer until its target is gone. The snapshot holds the drain.
+    const [transaction, snapshot] = [await begin(0), await begin(0, '/read-only')];
+    assert.equal((await cluster.request(1, '/leader', { body: '{"id":"n3"}' })).status, 200);
+    const stopped = stop(1, 'SIGTERM');
+    await eventually('it is not ready', async () => (await readiness()) === 503);
+    await stop(2, 'SIGKILL');
+    await succeed(0, `${transaction}/commit`);
+    await eventually('its port is closed', async () => (await readiness()) === undefined);
+    await eventually('the remaining voter leads', async () => (await cluster.leader(0)) === 0);
+    await succeed(0, `${snapshot}/commit`);
+    cluster.disconnect();
+    await stopped;
+    await restart(2);
+    await waitUntilReady(cluster, 2);
+  });
+
   await t.test(
     'Ctrl-C does not wait for idle connections, nor SIGTERM without clients',
     async () => {

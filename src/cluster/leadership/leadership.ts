@@ -231,7 +231,7 @@ export class Leadership {
   }
 
   async #transferTo(successor: NodeId): Promise<NodeId> {
-    const { raft, driver, transport, electionMs, clock } = this.#options;
+    const { raft, driver, electionMs, clock } = this.#options;
     const { term } = raft.softState;
     const refusal = raft.transferLeadership(successor);
     if (refusal?.kind === 'transfer-in-progress') throw inProgressError();
@@ -241,7 +241,8 @@ export class Leadership {
     }
     driver.drain();
     const hasEnded = (): boolean => !this.isLeader || raft.softState.term !== term;
-    const isDecided = (): boolean => hasEnded() || !transport.isUp(successor);
+    // Even if the successor is gone, Raft refuses another transfer until this one has timed out.
+    const isDecided = (): boolean => hasEnded() || this.#reachableVoters.length === 0;
     await pollUntil(isDecided, electionsMax * electionMs, clock);
     if (hasEnded()) return successor;
     throw new CodedError('unreachable', `${successor} did not take over`);

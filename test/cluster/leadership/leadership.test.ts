@@ -58,6 +58,20 @@ test('stepping down fails if the successor does not take over', async () => {
   });
 });
 
+test('a transfer whose target dies lasts until Raft accepts another, if a voter is left', async () => {
+  const waitedMs = async (dying: readonly string[]): Promise<number> => {
+    const { leadership, transport, clock, events } = createLeadership();
+    let sinceTransferMs = 0;
+    clock.monotonicMs = () => (sinceTransferMs += events.length === 0 ? 0 : 100);
+    transport.isUp = (name) => events.length === 0 || !dying.includes(name);
+    await leadership.handOver();
+    return sinceTransferMs;
+  };
+  const electionMs = 600;
+  assert.ok((await waitedMs(['n4'])) > electionMs);
+  assert.ok((await waitedMs(['n2', 'n3', 'n4'])) < electionMs);
+});
+
 test('a planned transfer serves until its successor has applied the log', async (t) => {
   const callsOf = createCallNetwork();
   const { leadership, sequencer, events } = createLeadership(

@@ -39,21 +39,23 @@ export const createLeadership = (
   } as unknown as LeadershipOptions['raft'];
   const sequencer = idleSequencer();
   const ranking = rankingOf(raft, unfit);
+  const transport = { isUp: (name: string) => name !== down };
   let nowMs = 0;
+  // Every look at the clock takes half a second, so that waits end quickly.
+  const clock = { monotonicMs: () => (nowMs += 500) };
   const leadership = new Leadership({
     self: nodeNameFrom('n1'),
     raft,
     ranking,
     driver: { drain: () => undefined },
-    transport: { isUp: (name) => name !== down },
+    transport,
     calls,
     sequencer,
     electionMs: 600,
     catchUpMs,
     blockMs: 5000,
-    // Every look at the clock takes half a second, so that waits end quickly.
-    clock: { monotonicMs: () => (nowMs += 500) },
+    clock,
     log: { info: () => undefined },
   });
-  return { leadership, ranking, sequencer, events };
+  return { leadership, ranking, sequencer, transport, clock, events };
 };

@@ -57,7 +57,7 @@ spec:
       {{- with $.Values.priorityClassName }}
       priorityClassName: {{ quote . }}
       {{- end }}
-      # Covers preStop, raft.catchUpMs, db.transactionBlockMs and node.drainMs: under 60 s with the defaults.
+      # Covers preStop, raft.catchUpMs, node.drainMs, and db.transactionBlockMs for each attempt at a transfer.
       terminationGracePeriodSeconds: 90
       affinity: {{ toJson $.Values.affinity }}
       topologySpreadConstraints:

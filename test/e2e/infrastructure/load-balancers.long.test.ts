@@ -37,6 +37,11 @@ const stopNoticeMs = 2000;
 /** The default at full size. Beside other tests, raised as the guide advises for a busy machine. */
 const drainMs = isFullSize ? 5000 : 12_000;
 const timers = `raft.electionMs: ${isFullSize ? 600 : steadyElectionMs}\nnode.drainMs: ${drainMs}\n`;
+/**
+ * The pause between calls and, beside other tests, how long the application keeps an idle
+ * connection. A call on one that has outlasted the drain has only a second, as the guide warns.
+ */
+const applicationTimesMs = isFullSize ? [5] : [100, drainMs / 4];
 
 interface Call {
   readonly kind: string;
@@ -105,7 +110,7 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
       const calls: Call[] = [];
       const busy = spawn(
         process.execPath,
-        ['busy.mjs', `https://127.0.0.1:${port}`, name, isFullSize ? '5' : '100'],
+        ['busy.mjs', `https://127.0.0.1:${port}`, name, ...applicationTimesMs.map(String)],
         {
           cwd: clients,
           env: { NODE_EXTRA_CA_CERTS: ca, DATABASE_TOKEN: token },

@@ -3,8 +3,8 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 
-/** The commit from which the tests upgrade: that of 1.4.0. */
-export const previousRelease = '8ae284a499746cf45ffcd4d15f670d58c9b90f57';
+/** The commit from which the tests upgrade: that of 1.5.0. */
+export const previousRelease = 'db35597674a6ed733cbeb8c9b4308b6d9c84325f';
 
 /** The commit of 1.3.0, the last release without views, schema rights and audited reads. */
 export const releaseWithoutNewerRules = '4689419ef2bcd967ade8adf1a8b325bbb7858328';

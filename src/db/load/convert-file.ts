@@ -13,6 +13,7 @@ import { quoteName, quoteString } from '#db/sql/names.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import {
   columnsOf,
+  deletePrivateStatistics,
   hasRowids,
   objectsOf,
   type StoredObject,
@@ -49,7 +50,8 @@ export interface ConvertedFile {
 }
 
 /**
- * Converts `from`, which may be modified, into the new file `to`.
+ * Converts `from`, which may be modified, into the new file `to`. Statistics from elsewhere could
+ * be forged to give queries slow plans, so they are gathered again.
  *
  * @param isOwn this node has built the file with SQL text, perhaps on a copy of its database. Its
  *   statistics are kept. Damage is refused, because the other replicas may be intact.
@@ -62,12 +64,14 @@ export const convertFile = (
   isOwn = false,
 ): ConvertedFile => {
   normalizeHeader(from, files);
+  const needsStatistics = !isOwn && withFileErrors(() => hasStatistics(from));
   withFileErrors(() => convertQuotes(from));
   withFileErrors(() => convertEncoding(from, to, files));
   validateAndVacuum(from, to, !isOwn);
   withFileErrors(() => dropInternalTables(to, isOwn));
   checkFile(to, files, false);
   const rebuiltTables = withFileErrors(() => rebuildIndexes(to, !isOwn));
+  if (needsStatistics) withFileErrors(() => withFunctions(to, false, gatherStatistics));
   return { ...hashFile(to, files), rebuiltTables };
 };
 
@@ -98,6 +102,22 @@ const readSchema = (path: string): readonly StoredObject[] => {
   using engine = openEngine(path, { readonly: true });
   applySettings(engine, readerSettings);
   return objectsOf(engine);
+};
+
+/** The schema is not authorized yet, so only an ordinary table is read, as SQLite itself does. */
+const hasStatistics = (path: string): boolean => {
+  using engine = openEngine(path, { readonly: true });
+  applySettings(engine, readerSettings);
+  return (
+    tablesOf(engine).some(({ name, kind }) => name === 'sqlite_stat1' && kind === 'table') &&
+    engine.value('SELECT 1 FROM main.sqlite_stat1') === 1
+  );
+};
+
+const gatherStatistics = (engine: Engine): void => {
+  engine.execute('PRAGMA synchronous = OFF; BEGIN; ANALYZE main');
+  deletePrivateStatistics(engine);
+  engine.execute('COMMIT');
 };
 
 /** Our SQLite could not use views and triggers that have double-quoted strings. */

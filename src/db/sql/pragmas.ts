@@ -73,10 +73,16 @@ export const pragmaRules: readonly PragmaRule[] = [
     note: 'the server sets it, to the same value on every node',
   },
   {
-    names: splitNames('incremental_vacuum optimize shrink_memory wal_checkpoint'),
+    names: splitNames('incremental_vacuum shrink_memory wal_checkpoint'),
     bare: 'ignored',
     withArgument: 'ignored',
-    note: 'the server does its own maintenance; send ANALYZE or VACUUM to run it now',
+    note: 'the server manages memory and checkpoints; send VACUUM to reclaim free pages',
+  },
+  {
+    names: splitNames('optimize'),
+    bare: 'ignored',
+    withArgument: 'ignored',
+    note: 'it gathers no statistics; send ANALYZE, or set db.autoOptimize, which is off by default',
   },
   {
     names: splitNames('case_sensitive_like'),

@@ -348,10 +348,10 @@ test('LOAD-03 a file in WAL mode is accepted, and other page sizes are converted
   }
 });
 
-test('LOAD-06 statistics and internal tables are removed without a trace', (t) => {
+test('LOAD-06 foreign statistics and internal tables are removed without a trace', (t) => {
   const path = fileOf(
     t,
-    "CREATE TABLE t(a); CREATE INDEX i ON t(a); INSERT INTO t VALUES (1); ANALYZE; CREATE TABLE _stockade_secret(x); INSERT INTO _stockade_secret VALUES ('of another cluster'); CREATE INDEX _stockade_i ON _stockade_secret(x)",
+    "CREATE TABLE t(a); CREATE INDEX i ON t(a); INSERT INTO t VALUES (1); ANALYZE; UPDATE sqlite_stat1 SET stat = 'of another cluster'; CREATE TABLE _stockade_secret(x); INSERT INTO _stockade_secret VALUES ('of another cluster'); CREATE INDEX _stockade_i ON _stockade_secret(x)",
   );
   const bytes = convertedBytes(t, path);
   assert.equal(bytes.includes('of another cluster'), false);
@@ -359,9 +359,32 @@ test('LOAD-06 statistics and internal tables are removed without a trace', (t) =
   t.after(() => result.close());
   assert.deepEqual(result.prepare('SELECT name FROM sqlite_schema ORDER BY 1').pluck().all(), [
     'i',
+    'sqlite_stat1',
+    'sqlite_stat4',
     't',
   ]);
 });
+
+for (const encoding of ['UTF-8', 'UTF-16le']) {
+  test(`a file in ${encoding} gets new statistics only if it had some`, (t) => {
+    const tables = `PRAGMA encoding = '${encoding}'; CREATE TABLE t(a); CREATE INDEX i ON t(abs(a));
+      INSERT INTO t VALUES (1), (-1), (2), (-2);
+      CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES ('x')`;
+    const statisticsAfter = (change: string): unknown => {
+      const result = new Database(convertedBytes(t, fileOf(t, `${tables}; ${change}`)));
+      t.after(() => result.close());
+      if (result.pragma('table_info(sqlite_stat1)', { simple: true }) === undefined) return 'none';
+      const text = 'SELECT * FROM sqlite_stat1 UNION SELECT tbl, idx, 0 FROM sqlite_stat4';
+      return result.prepare(text).raw().all();
+    };
+    assert.equal(statisticsAfter(''), 'none');
+    assert.equal(statisticsAfter('ANALYZE; DELETE FROM sqlite_stat1'), 'none');
+    assert.deepEqual(statisticsAfter("ANALYZE; UPDATE sqlite_stat1 SET stat = '9999 9999'"), [
+      ['t', 'i', 0],
+      ['t', 'i', '4 2'],
+    ]);
+  });
+}
 
 test('shadow tables from older SQLite versions and other tools are accepted', (t) => {
   const path = fileOf(

@@ -303,3 +303,25 @@ test('the content is the same after a restart, and on a node that joins later', 
   await joining.waitForOutput(/^n4 is a member/m);
   assert.equal(await waitForCommonHash(scratchPath('n4/data')), hash);
 });
+
+test('a query keeps its plan through a load of a file, and a restore of a backup', async () => {
+  const path = scratchPath('analyzed.sqlite');
+  using source = new DatabaseSync(path);
+  source.exec(`CREATE TABLE task(owner, done); CREATE INDEX by_owner ON task(owner);
+    CREATE INDEX by_done ON task(done);
+    WITH n(i) AS (VALUES(1) UNION SELECT i + 1 FROM n LIMIT 500) INSERT INTO task SELECT i, 1 FROM n`);
+  const planAfterLoad = async (file: string): Promise<string> => {
+    await load(readFileSync(file));
+    await waitForCommonHash();
+    return String(
+      await queryValues('EXPLAIN QUERY PLAN SELECT * FROM task WHERE owner = 7 AND done = 1'),
+    );
+  };
+  assert.match(await planAfterLoad(path), /by_done/);
+  source.exec('ANALYZE');
+  assert.match(await planAfterLoad(path), /by_owner/);
+  const backup = scratchPath('analyzed-backup.sqlite');
+  const { code, stderr } = await stockade(['backup', backup, '--server', cluster.directory]);
+  assert.equal(code, 0, stderr);
+  assert.match(await planAfterLoad(backup), /by_owner/);
+});

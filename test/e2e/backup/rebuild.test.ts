@@ -57,7 +57,7 @@ test('a rebuilt node accepts no write before its first backup, so it may die', a
   server.fault = () => undefined;
   const original = first.run();
   await original.waitForOutput(serving);
-  await first.sql("CREATE TABLE t AS SELECT 'red' || ' kite' AS a");
+  await first.sql("CREATE TABLE t AS SELECT 'red' || ' kite' AS a; ANALYZE");
   await original.stop();
 
   server.fault = ({ method, url }) =>
@@ -74,6 +74,7 @@ test('a rebuilt node accepts no write before its first backup, so it may die', a
   const rebuilt = third.run();
   await rebuilt.waitForOutput(serving);
   assert.match(await third.sql('SELECT a FROM t'), /red kite/);
+  assert.match(await third.sql("SELECT tbl || '=' || stat FROM sqlite_stat1"), /t=1/);
   await rebuilt.stop();
 
   // From now on it needs no store to start, and the setting has no further effect.

@@ -54,7 +54,6 @@ export function* encodeCommandSliced(command: Command): Sliced<Buffer> {
     idempotency: idempotency && checkedIdempotency(idempotency),
     interactive: interactive && interactiveFields(interactive),
     foreignKeys: command.foreignKeys,
-    restrictsDrop: command.restrictsDrop,
     credentialId: command.credentialId,
     clientAddress: command.clientAddress,
   };
@@ -99,7 +98,6 @@ export const decodeCommand = (input: Uint8Array): Command => {
   if (idempotency) command.idempotency = checkedIdempotency(idempotency);
   if (interactive) command.interactive = interactiveFrom(interactive);
   if (foreignKeys !== undefined) command.foreignKeys = foreignKeys;
-  if (message.restrictsDrop) command.restrictsDrop = true;
   if (credentialId !== undefined) command.credentialId = credentialId;
   if (clientAddress !== undefined) command.clientAddress = clientAddress;
   return command;

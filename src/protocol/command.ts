@@ -91,12 +91,6 @@ export interface Command extends Sql, WriteOrigin {
   readonly interactive?: Interactive;
   /** PRAGMA foreign_keys at the start of the request. Absent: the cluster's setting. */
   readonly foreignKeys?: boolean | undefined;
-  /**
-   * Like PostgreSQL's RESTRICT: the leader refuses the command if a DROP TABLE would change the
-   * rows of another table. If the command has whole rebuilds (db/sql/table-rebuilds.ts), that
-   * applies only to those. A leader that runs 1.4 checks only the last statement.
-   */
-  readonly restrictsDrop?: boolean | undefined;
 }
 
 /**

@@ -132,7 +132,7 @@ export interface ForwardRequest extends Sql, SqlOverrides {
   /** Empty unless this is a step of an open transaction, or continues a result. */
   readonly transactionId: string;
   readonly claim?: BatonClaim | undefined;
-  /** See `Command.restrictsDrop`. */
+  /** Without it, a leader that runs 1.5 would let a DROP TABLE cascade. Later ones never do. */
   readonly restrictsDrop?: boolean | undefined;
 }
 

@@ -34,7 +34,7 @@ import { measureRebuild } from './rebuild.ts';
 import { median } from './timing.ts';
 import { addUsers } from './users.ts';
 import { measureVectors } from './vectors.ts';
-import { loads, schemaChanges, transactions } from './waits.ts';
+import { columnsInTransaction, loads, schemaChanges, transactions } from './waits.ts';
 import { distinctTexts, documents, guardedWorkloads, variants, workloads } from './workloads.ts';
 import { alternate, runWrk, sendAtLeast, warmUp, warmUpRequests } from './wrk.ts';
 
@@ -257,6 +257,7 @@ const waits = async ({ only }: { readonly only: string }): Promise<void> => {
   const stockade = await start(3);
   const groups = {
     transactions: transactions(stockade),
+    columns: columnsInTransaction(stockade),
     schema: schemaChanges(stockade, [20, 200, 2000]),
     loads: loads(stockade, directory),
   };
@@ -398,7 +399,7 @@ program
 program
   .command('waits')
   .description('interactive transactions, schema changes and loads, on three nodes')
-  .option('--only <regex>', 'of transactions, schema and loads, run those that match', '')
+  .option('--only <regex>', 'of transactions, columns, schema and loads, run those that match', '')
   .action(waits);
 program
   .command('soak')

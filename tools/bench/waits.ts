@@ -4,6 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { BenchCluster } from './clusters.ts';
+import { cpuMicrosecondsOf } from './process-tree.ts';
 import { elapsedMs, median } from './timing.ts';
 import { rows } from './workloads.ts';
 
@@ -53,6 +54,34 @@ export async function* schemaChanges(
     );
     yield await compare(`\`CREATE TABLE\`, ${among}`, () => createTable(tables++));
   }
+}
+
+/** The CPU time of the cluster for adding many columns in one transaction, and one by one. */
+export async function* columnsInTransaction(cluster: BenchCluster): AsyncGenerator<Comparison> {
+  const { execute, post, settle, pids } = cluster;
+  const [tables, columns] = [50, 200];
+  const cpuMsOfAdding = async (name: string, isTransaction: boolean): Promise<number> => {
+    const names = Array.from({ length: tables }, (_, at) => `${name}${at}`);
+    await execute(names.map((table) => `CREATE TABLE ${table} (id INTEGER PRIMARY KEY, a, b)`));
+    await settle();
+    const before = cpuMicrosecondsOf(pids);
+    const path = isTransaction
+      ? `/db/transaction/${JSON.parse(await post('/db/transaction')).id}`
+      : '/db/execute';
+    for (let column = 0; column < columns; column++)
+      await execute([`ALTER TABLE ${names[column % tables]} ADD COLUMN c${column}`], path);
+    if (isTransaction) await post(`${path}/commit`);
+    await settle();
+    const cpuMs = (cpuMicrosecondsOf(pids) - before) / 1000;
+    await execute(names.map((table) => `DROP TABLE ${table}`));
+    return cpuMs;
+  };
+  yield {
+    name: `CPU time of ${columns} \`ADD COLUMN\` in a transaction`,
+    ms: await cpuMsOfAdding('together', true),
+    baseline: 'one by one',
+    baselineMs: await cpuMsOfAdding('singly', false),
+  };
 }
 
 /** The time between two completions, while all clients repeat `work`. */

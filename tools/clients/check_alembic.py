@@ -71,7 +71,7 @@ with TemporaryDirectory() as name:
         upgrade(Path(name), CREATE, REBUILD)
         raise AssertionError("a rebuild with foreign keys on was accepted")
     except ValueError as error:
-        for part in ["rows of book", "_alembic_tmp_author", "PRAGMA foreign_keys=OFF; BEGIN"]:
+        for part in ["rows of book", "PRAGMA foreign_keys=OFF before BEGIN"]:
             assert part in str(error), error
     assert state() == ("r0", 2, True), state()
     upgrade(Path(name), CREATE, ADVICE + REBUILD)

@@ -75,7 +75,7 @@ const tokenTextsOf = (sql: string): readonly string[] =>
 /** Matches `PRAGMA foreign_keys` with any value that is not clearly "on". */
 const foreignKeysOffPattern = /^PRAGMA .*\bforeign_keys\W*[=(](?!\W*(?:on|yes|true|1)\b)/is;
 
-/** Whether a statement turns foreign keys off. If it fails, a later DROP TABLE could cascade. */
+/** Whether a statement turns foreign keys off. If it fails, later deletes could cascade. */
 export const disablesForeignKeys = (statement: string): boolean =>
   /^PRAGMA/i.test(statement) && foreignKeysOffPattern.test(tokenTextsOf(statement).join(' '));
 

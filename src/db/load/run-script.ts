@@ -8,6 +8,7 @@ import { defineDeterministicFunctions } from '#db/determinism/deterministic-func
 import { foldCase, quoteName, quoteString } from '#db/sql/names.ts';
 import { parseUserText } from '#db/sql/statement-text.ts';
 import { keywordOf } from '#db/sql/tokenizer.ts';
+import { refuseCascadingDrop } from '#db/sqlite/cascading-drop.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { scriptError } from '#protocol/load-errors.ts';
@@ -150,6 +151,7 @@ class ScriptRunner {
         break;
       case 'other':
         if (!mustRun(text, action.verb, line)) return;
+        if (action.verb === 'DROP') this.#checkDrop(text, line);
         break;
       case 'begin':
       case 'commit':
@@ -162,6 +164,14 @@ class ScriptRunner {
   declarePending(): void {
     declareVirtualTables(this.#engine, [...this.#pending]);
     this.#pending.clear();
+  }
+
+  #checkDrop(text: string, line: number): void {
+    if (this.#engine.value('PRAGMA foreign_keys') !== 1) return;
+    for (const statement of parseUserText(text).statements) {
+      const error = refuseCascadingDrop(this.#engine, statement);
+      if (error !== undefined) throw scriptError(line, error.message);
+    }
   }
 
   /** Most builds of SQLite accept double-quoted strings, so dumps contain them. Ours does not. */

@@ -4,7 +4,6 @@
 import type { ParsedStatement } from '#db/sql/statement-text.ts';
 import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import type { SqlError } from '#db/sqlite/connection.ts';
-import { type DroppedParents, noDroppedParents, restrictedDropError } from './dropped-parents.ts';
 import type { KeyEnforcement } from './foreign-keys.ts';
 import type { StatementRunner } from './statement-runner.ts';
 
@@ -34,16 +33,12 @@ export interface KeyChecks {
   readonly tables: readonly string[];
   /** Orphans might still get a parent before COMMIT, if their key is deferred. */
   readonly isInTransaction: boolean;
-  /** The value of `dropped` if the write succeeds; undefined if it cannot complete a rebuild. */
-  readonly dropped: DroppedParents | undefined;
 }
 
 /** The foreign keys of one session. Every method may throw MachineError. */
 export class KeyChecker {
   /** PRAGMA foreign_keys as the user sees it. */
   isOn: boolean;
-  /** Of the user's open transaction. The session resets it at a rollback or commit. */
-  dropped = noDroppedParents;
   /** The user has set PRAGMA defer_foreign_keys at some time. */
   hasDeferredAll = false;
   readonly #runner: StatementRunner;
@@ -63,27 +58,17 @@ export class KeyChecker {
     const isCheckedLate = this.#isUnenforced || (isAutocommit && this.#mayDefer);
     // ALTER COLUMN may add a deferred key, and then rewrite the rows.
     const altersColumn = isAutocommit && columnChangeOf(parsed) !== undefined;
-    const watchesDrops = parsed.access === 'schema' && !isAutocommit && !this.#options.isReplay;
     return {
       mayFailLate: (changesRows && isCheckedLate) || altersColumn,
       tables,
       isInTransaction: !isAutocommit,
-      dropped: watchesDrops ? this.#runner.droppedParentsAfter(this.dropped, parsed) : undefined,
     };
   }
 
-  /** Call it before a DROP runs. @throws CodedError on the leader if it would change child rows */
-  restrictDrop(parsed: ParsedStatement | undefined): void {
-    if (this.#options.isReplay || parsed === undefined) return;
-    const [loss] = this.#runner.droppedParentsAfter(noDroppedParents, parsed, this.isOn).losses;
-    if (loss !== undefined) throw restrictedDropError(loss.parent, loss.child);
-  }
-
-  /** Call it after the statement has succeeded. Returns why its transaction must be rolled back. */
-  findRebuildError({ dropped }: KeyChecks): SqlError | undefined {
-    if (dropped === undefined) return undefined;
-    this.dropped = dropped;
-    return this.#runner.findRebuildError(dropped);
+  /** Call it before a statement runs. A replay never checks: older releases let a DROP cascade. */
+  refuseDrop(parsed: ParsedStatement): SqlError | undefined {
+    const isChecked = parsed.verb === 'DROP' && this.isOn && !this.#options.isReplay;
+    return isChecked ? this.#runner.refuseCascadingDrop(parsed) : undefined;
   }
 
   /** Whether a write that ran without enforcement has left a row without its parent. */

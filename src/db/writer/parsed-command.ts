@@ -2,15 +2,12 @@
 
 import { invariant } from '#base/invariant.ts';
 import type { ParsedStatement } from '#db/sql/statement-text.ts';
-import { RebuildFinder } from '#db/sql/table-rebuilds.ts';
 import type { CachedText, TextCache } from '#db/sqlite/text-cache.ts';
 import type { Command, Statement } from '#protocol/command.ts';
 
 /** A request, or one step of an interactive transaction. */
 export interface ParsedCommand extends Pick<Command, 'transaction' | 'changesSchema'> {
   readonly statements: readonly SingleStatement[];
-  /** The statements that `Command.restrictsDrop` applies to; undefined without it. */
-  readonly restrictedDrops: ReadonlySet<SingleStatement> | undefined;
 }
 
 /** One SQL statement. An element of the request has several if its text does. */
@@ -53,18 +50,8 @@ export const parseCommand = (
       parameterOffset += parsed?.parameters.length ?? 0;
     }
   }
-  const { transaction, changesSchema, restrictsDrop } = command;
-  const restrictedDrops = restrictsDrop === true ? restrictedDropsAmong(statements) : undefined;
-  return { transaction, changesSchema, statements, restrictedDrops };
-};
-
-const restrictedDropsAmong = (statements: readonly SingleStatement[]) => {
-  const finder = new RebuildFinder(false);
-  for (const { parsed } of statements) finder.add(parsed?.text ?? '');
-  const rebuilds = finder.positions.flatMap((at) => statements[at] ?? []);
-  return new Set(
-    rebuilds.length > 0 ? rebuilds : statements.filter(({ parsed }) => parsed?.verb === 'DROP'),
-  );
+  const { transaction, changesSchema } = command;
+  return { transaction, changesSchema, statements };
 };
 
 /** Reads change nothing, so only the leader executes them. */

@@ -16,7 +16,6 @@ import { OutcomeChain } from '#db/storage/outcome-chain.ts';
 import type { Command } from '#protocol/command.ts';
 import type { RecordedFailure } from '#protocol/proposal.ts';
 import { addFailure, type CostMeter, type StatementCost } from '#protocol/statement-cost.ts';
-import { noDroppedParents } from './dropped-parents.ts';
 import type { KeyEnforcement } from './foreign-keys.ts';
 import type { RequestStatus } from './idempotency.ts';
 import { foreignKeyError, KeyChecker, keysConflict } from './key-checker.ts';
@@ -25,8 +24,10 @@ import { type Level, SavepointStack } from './savepoint-stack.ts';
 import type { StatementOutcome, StatementRunner } from './statement-runner.ts';
 import type { TransactionControl } from './transactions.ts';
 
+type Failure = Omit<RecordedFailure, 'statement'>;
+
 /** The failures that an entry records, by statement number. */
-export type Failures = Map<number, Omit<RecordedFailure, 'statement'>>;
+export type Failures = Map<number, Failure>;
 
 export interface SessionOptions {
   readonly command: Command;
@@ -203,7 +204,7 @@ export class Session {
     return this.#isInteractive ? noResults : result;
   }
 
-  /** Executes a request or a step. @throws CodedError for `Command.restrictsDrop` */
+  /** Executes a request or a step. */
   run(command: ParsedCommand, render: number): SessionResult {
     const meter = this.#options.isReplay ? undefined : this.#runner.newMeter();
     const { statements } = command;
@@ -219,7 +220,6 @@ export class Session {
     let at = -1;
     for (const single of statements) {
       if (++at < nextText) continue;
-      if (command.restrictedDrops?.has(single)) this.#keyChecker.restrictDrop(single.parsed);
       const hadLevels = this.#savepoints.hasUserLevels;
       cost = costOf(meter, single, cost);
       const outcome = this.#runStatement(single, render);
@@ -320,7 +320,7 @@ export class Session {
     if (parsed === undefined || (single.cached.refusal ?? parsed.refusal) !== undefined) {
       return this.#runner.run(single, render);
     }
-    const recorded = this.#options.failures.get(single.number);
+    const recorded = this.#options.failures.get(single.number) ?? this.#refuseDrop(single, parsed);
     let outcome: StatementOutcome | typeof keysConflict;
     if (isRead(single)) {
       const isSkipped = this.#options.isReplay || recorded !== undefined;
@@ -342,6 +342,15 @@ export class Session {
       this.#runner.setPragma('defer_foreign_keys', false);
     }
     return outcome;
+  }
+
+  /** Records the refusal as a statement that cannot be prepared, which every node skips. */
+  #refuseDrop({ number }: SingleStatement, parsed: ParsedStatement): Failure | undefined {
+    const error = this.#keyChecker.refuseDrop(parsed);
+    if (error === undefined) return undefined;
+    const failure = { ...error, message: truncateMessage(error.message, 1), unprepared: true };
+    this.#options.failures.set(number, failure);
+    return failure;
   }
 
   #runRead(single: SingleStatement, render: number): StatementOutcome {
@@ -371,12 +380,6 @@ export class Session {
     let outcome = runner.run(single, render);
     if (!this.#transactions.open) return outcome;
     this.#keptWrites?.push({ parsed, outcome });
-    const error = outcome.code === '' ? this.#keyChecker.findRebuildError(checks) : undefined;
-    if (error !== undefined) {
-      // As after RAISE(ROLLBACK), the entry records the failure for the other nodes.
-      this.#transactions.rollback();
-      return runner.report(render, error);
-    }
     const hasOrphans = level !== undefined && this.#keyChecker.hasOrphans(checks);
     if (hasOrphans === keysConflict) return keysConflict;
     // Only the leader looks for orphans, so it records the failure for the other nodes.
@@ -457,19 +460,16 @@ export class Session {
     const commits = level === this.#savepoints.outermost;
     if (commits && this.#keyChecker.isViolated()) return foreignKeyError;
     this.#savepoints.release(level);
-    if (commits) this.#keyChecker.dropped = noDroppedParents;
     return undefined;
   }
 
   /** Returns a function that restores what a rollback to this point undoes outside SQLite. */
   #saveState(): () => void {
     const schemaChanged = this.#schemaChanged;
-    const { dropped } = this.#keyChecker;
     const writeCount = this.#keptWrites?.length ?? 0;
     return () => {
       this.#keptWrites?.splice(writeCount);
       this.#schemaChanged = schemaChanged;
-      this.#keyChecker.dropped = dropped;
       this.#runner.afterRollback(this.#schemaTouched);
     };
   }

@@ -21,6 +21,7 @@ import { mayChangeNothing, type ParsedStatement, touchesSchema } from '#db/sql/s
 import { withVisibleSchema } from '#db/sql/visible-schema.ts';
 import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import { bindParameters } from '#db/sqlite/bind-parameters.ts';
+import { refuseCascadingDrop } from '#db/sqlite/cascading-drop.ts';
 import type {
   Bindings,
   Engine,
@@ -33,12 +34,7 @@ import {
   objectSeesCounters,
   schemaSeesCounters,
 } from '#db/sqlite/connection-counters.ts';
-import {
-  ignoreStatementError,
-  MachineError,
-  runInternal,
-  statementErrorFrom,
-} from '#db/sqlite/machine-errors.ts';
+import { MachineError, runInternal, statementErrorFrom } from '#db/sqlite/machine-errors.ts';
 import {
   enforceByteLimit,
   formatEmptyResult,
@@ -54,7 +50,6 @@ import { type CachedStatement, TextCache } from '#db/sqlite/text-cache.ts';
 import { prepareSegmentChecks } from '#db/storage/fts-segments.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { CostMeter } from '#protocol/statement-cost.ts';
-import { type DroppedParents, droppedParentsAfter, findRebuildError } from './dropped-parents.ts';
 import { ForeignKeys } from './foreign-keys.ts';
 import type { ParsedCommand, SingleStatement } from './parsed-command.ts';
 import { RowDigest } from './row-digest.ts';
@@ -208,20 +203,9 @@ export class StatementRunner {
     return this.keys.mayAffect(parsed, this.#pragmas.has('legacy_alter_table'));
   }
 
-  /** See dropped-parents.ts. */
-  droppedParentsAfter(
-    before: DroppedParents,
-    parsed: ParsedStatement,
-    keysEnforced = this.keys.enforced,
-  ): DroppedParents {
-    const after = ignoreStatementError(() =>
-      droppedParentsAfter(this.#engine, before, parsed, keysEnforced),
-    );
-    return after ?? before;
-  }
-
-  findRebuildError(dropped: DroppedParents): SqlError | undefined {
-    return runInternal(() => findRebuildError(this.#engine, dropped));
+  /** See cascading-drop.ts. */
+  refuseCascadingDrop(parsed: ParsedStatement): SqlError | undefined {
+    return refuseCascadingDrop(this.#engine, parsed);
   }
 
   /** Sets a request-scoped pragma other than foreign_keys. */

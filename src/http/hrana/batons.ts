@@ -59,16 +59,6 @@ export interface Baton {
 /** libSQL enforces foreign keys by default, and ORMs rely on cascades. */
 export const initialPragmas: readonly string[] = ['foreign_keys'];
 
-/**
- * Stands in `pragmas` once the client itself has turned foreign keys on. The name is repeated,
- * because a member that runs 1.3 would reject a baton with a new name or field.
- */
-export const chosenForeignKeys: readonly string[] = ['foreign_keys', 'foreign_keys'];
-
-/** Whether foreign keys are on only because a stream starts that way. */
-export const hasDefaultForeignKeys = (pragmas: readonly string[]): boolean =>
-  pragmas.filter((name) => name === 'foreign_keys').length === 1;
-
 const countersPattern = String.raw`:(-?\d{1,19}):(\d{1,19}):(\d{1,19})`;
 const pragmasPattern = ':([a-z_,]{0,200})';
 const keyPattern = '/(.+)';

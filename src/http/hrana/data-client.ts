@@ -137,11 +137,6 @@ export class DataClient {
     return this.#request.server.services.backend.view.transactionBatons;
   }
 
-  /** False on `/db/pipeline`, which behaves as the other `/db` routes do. */
-  get hasLibsqlDefaults(): boolean {
-    return this.#defaults === 'libsql';
-  }
-
   /** Whether the stream follows the cluster's settings, and `db.foreignKeys` is off. */
   get startsWithoutForeignKeys(): boolean {
     return this.#defaults === 'cluster' && !this.#request.server.services.foreignKeys;

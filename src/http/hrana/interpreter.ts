@@ -11,10 +11,9 @@
 import { unreachable } from '#base/invariant.ts';
 import { andThen } from '#base/io/awaitable.ts';
 import { statementsMax } from '#base/limits.ts';
-import { RebuildFinder } from '#db/sql/table-rebuilds.ts';
 import { responseSliceBytes } from '#http/limits.ts';
 import type { Value } from '#protocol/command.ts';
-import { itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
+import { Pace, type Sliced } from '#protocol/sliced.ts';
 import type { DataClient } from './data-client.ts';
 import {
   type BatchStep,
@@ -85,8 +84,6 @@ const tooManyScripts = new Failure(
  * request's body does not cover a script of many.
  */
 const parsedStatementBytes = 100;
-/** The work of looking at the first words of a statement, for a `Pace`. */
-const itemsPerStatement = 16;
 const tooMuchSql = (charactersMax: number): Failure =>
   new Failure(
     'BODY_TOO_LARGE',
@@ -94,7 +91,7 @@ const tooMuchSql = (charactersMax: number): Failure =>
   );
 /**
  * Refuses the pragma as the last statement of a stream. If it succeeded, `drizzle-kit push` would
- * go on to rebuild a table on other streams, where dropping the old one deletes its child rows.
+ * go on to rebuild a table on other streams, and fail half-way if that table has child rows.
  */
 const foreignKeysOffIneffective = new Failure(
   'SQLITE_AUTH',
@@ -222,7 +219,7 @@ export class Interpreter {
     if (statement instanceof Failure) return yield statement;
     if (closesNext && disablesForeignKeys(statement.sql)) return yield foreignKeysOffIneffective;
     let hasBegun = false;
-    const outputs = this.#stream.executeAlone(statement);
+    const outputs = this.#stream.execute(statement);
     const wanted = source.wantRows ? outputs : this.#applyWantRows(outputs, [source]);
     for await (const output of wanted) {
       if (output instanceof Failure) {
@@ -279,30 +276,12 @@ export class Interpreter {
       if (this.#tooLarge !== undefined) return this.#tooLarge;
     }
     // A denied `PRAGMA foreign_keys=OFF` fails the whole batch. If only its own step failed, a
-    // migration would continue with foreign keys on, and dropping a table would delete child rows.
+    // migration would continue with foreign keys on, and its deletes would cascade.
     const needsForeignKeysOff = steps.some((step) => disablesForeignKeys(sqlOf(step)));
     const denial = needsForeignKeysOff ? this.#client.checkForeignKeysOff() : undefined;
     if (denial !== undefined) return denial;
     if (closesNext && disablesForeignKeys(sqlOf(steps.at(-1)))) return foreignKeysOffIneffective;
-    if (!steps.some(isDropStep)) return steps;
-    const rebuilds = yield* this.#findRebuilds(steps.map((step) => sqlOf(step) ?? noOperation));
-    return steps.map((step) =>
-      'sql' in step.statement && rebuilds.has(step.statement.sql)
-        ? { ...step, statement: { ...step.statement, restrictsDrop: true } }
-        : step,
-    );
-  }
-
-  /** The DROP statements of rebuilds. A later statement shows that, when the rows would be gone. */
-  *#findRebuilds(statements: readonly ClassifiedSql[]): Sliced<ReadonlySet<ClassifiedSql>> {
-    if (!statements.some(isDrop)) return new Set();
-    const finder = new RebuildFinder(!this.#stream.isAutocommit);
-    const pace = new Pace();
-    for (const { text } of statements) {
-      finder.add(text);
-      if (pace.isDue(itemsPerStatement + itemsOfText(text))) yield;
-    }
-    return new Set(finder.positions.flatMap((at) => statements[at] ?? []));
+    return steps;
   }
 
   /**
@@ -321,7 +300,7 @@ export class Interpreter {
       const first = outcomes.length;
       const transaction = this.#stream.isAutocommit ? batchTransactionAt(steps, first) : undefined;
       const next = stepAfterBegin(steps, first);
-      let outputs = this.#outputsOf(step, next, transaction, steps.length);
+      let outputs = this.#outputsOf(step, next, transaction);
       if (transaction !== undefined) outputs = this.#applyWantRows(outputs, transaction.steps);
       else if (next !== undefined || !step.wantRows)
         outputs = this.#applyWantRows(outputs, steps.slice(first, first + 2));
@@ -350,11 +329,8 @@ export class Interpreter {
     { statement }: BoundStep,
     next: BoundSql | undefined,
     transaction: BatchTransaction | undefined,
-    stepCount: number,
   ): Outputs {
     if (statement instanceof Failure) return [statement];
-    // The clients for Python and Rust send a single statement as a batch of one step.
-    if (stepCount === 1) return this.#stream.executeAlone(statement);
     if (transaction === undefined)
       return next ? this.#stream.beginWith(statement, next) : this.#stream.execute(statement);
     const statements = transaction.steps.slice(1, -1).map((step) => step.statement);
@@ -411,12 +387,9 @@ export class Interpreter {
     if (closesNext && disablesForeignKeys(statements.at(-1))) return foreignKeysOffIneffective;
     const isSelfContained = closesNext && this.#stream.isAutocommit;
     const script = isSelfContained ? withScriptJoined(statements) : undefined;
-    const rebuilds = await this.#client.inSlices(this.#findRebuilds(statements));
     for (const sql of script ?? withWritesJoined(statements)) {
       if (this.#client.isTurnOver) await this.#client.yieldTurn();
-      const isRebuild = (sql.parts ?? [sql]).some((part) => rebuilds.has(part));
-      const statement = { sql, args: [], ...(isRebuild && { restrictsDrop: isRebuild }) };
-      for await (const output of this.#stream.execute(statement)) {
+      for await (const output of this.#stream.execute({ sql, args: [] })) {
         if (output instanceof Failure) return output;
         this.#client.release(renderResult(output).length);
       }
@@ -518,10 +491,6 @@ const onlyStatementOf = (
 
 const disablesForeignKeys = (sql: ClassifiedSql | undefined): boolean =>
   sql?.kind === 'setting' && sql.name === 'foreign_keys' && sql.isOn === false;
-
-const dropStart = /^drop\b/i;
-const isDrop = (sql: ClassifiedSql | undefined): boolean => dropStart.test(sql?.text ?? '');
-const isDropStep = (step: BoundStep): boolean => isDrop(sqlOf(step));
 
 const sqlOf = (step: BoundStep | undefined): ClassifiedSql | undefined =>
   step === undefined || step.statement instanceof Failure ? undefined : step.statement.sql;

@@ -24,9 +24,7 @@ import type { WriteRefusal } from '#protocol/write-request.ts';
 import {
   type Baton,
   type CarriedTransaction,
-  chosenForeignKeys,
   fitsInBaton,
-  hasDefaultForeignKeys,
   type IdleState,
   initialPragmas,
 } from './batons.ts';
@@ -48,8 +46,6 @@ import { type ClassifiedSql, firstKeyword, noOperation } from './sql-text.ts';
 export interface BoundSql {
   readonly sql: ClassifiedSql;
   readonly args: readonly Value[];
-  /** It must not change child rows, unless the stream has set `foreign_keys`. */
-  readonly restrictsDrop?: true;
 }
 
 /** Values for `for await`. A single value comes in an array, which costs less than a generator. */
@@ -444,17 +440,6 @@ export class Stream {
   }
 
   /**
-   * Like `execute`, for a statement that is not part of a script or batch. A DROP TABLE may then
-   * belong to a rebuild whose `PRAGMA foreign_keys=OFF` went to another stream of the client's
-   * pool, so it must not change child rows unless this stream has asked for foreign keys.
-   */
-  executeAlone(statement: BoundSql): Series<Output> {
-    const isDrop =
-      statement.sql.kind === 'write' && this.isAutocommit && firstKeyword(statement.sql) === 'DROP';
-    return this.execute(isDrop ? { ...statement, restrictsDrop: true } : statement);
-  }
-
-  /**
    * Runs a BEGIN that takes the writer and, if it can, the statement after it in the same call.
    * Yields the output of BEGIN, and that of `first` only if it has run.
    */
@@ -611,9 +596,7 @@ export class Stream {
       name === 'foreign_keys' && !isOn ? this.#client.checkForeignKeysOff() : undefined;
     if (denial !== undefined) return denial;
     const others = this.#pragmas.filter((other) => other !== name);
-    this.#pragmas = isOn
-      ? others.concat(name === 'foreign_keys' ? chosenForeignKeys : name)
-      : others;
+    this.#pragmas = isOn ? [...others, name] : others;
     return emptyOutput;
   }
 
@@ -907,34 +890,14 @@ export class Stream {
     { atomic = false, hasUserLevel = false, changesFrom = 'stream' }: SendOptions = {},
   ): Promise<DataReply> {
     const translation = this.#client.inSlices(this.#translateAll(bound, changesFrom));
-    const restrictsDrop =
-      bound.some(isRestricted) &&
-      this.#client.hasLibsqlDefaults &&
-      hasDefaultForeignKeys(this.#pragmas);
-    return andThen(translation, (sql) =>
-      this.#sendSql(kind, sql, atomic, hasUserLevel, restrictsDrop || undefined),
-    );
+    return andThen(translation, (sql) => this.#sendSql(kind, sql, atomic, hasUserLevel));
   }
 
-  #sendSql(
-    kind: SqlRequest['kind'],
-    sql: Sql,
-    transaction: boolean,
-    hasUserLevel: boolean,
-    restrictsDrop?: true,
-  ) {
+  #sendSql(kind: SqlRequest['kind'], sql: Sql, transaction: boolean, hasUserLevel: boolean) {
     const { texts, statements } = sql;
     const transactionId = this.#transaction?.id;
     const foreignKeys = this.#foreignKeysOverride;
-    const request = {
-      kind,
-      texts,
-      statements,
-      transaction,
-      transactionId,
-      foreignKeys,
-      restrictsDrop,
-    };
+    const request = { kind, texts, statements, transaction, transactionId, foreignKeys };
     return this.#claim === undefined
       ? this.#client.send(request, hasUserLevel)
       : this.#sendWithClaim(request);
@@ -949,8 +912,6 @@ export class Stream {
     return reply;
   }
 }
-
-const isRestricted = ({ restrictsDrop }: BoundSql): boolean => restrictsDrop === true;
 
 const onlyOutputOf = (results: readonly Output[] | Failure): Output =>
   results instanceof Failure ? results : (results[0] ?? emptyOutput);

@@ -47,8 +47,6 @@ export interface SqlRequest extends Sql {
   readonly idempotencyKey?: string | undefined;
   /** Replaces `db.foreignKeys`. */
   readonly foreignKeys?: boolean | undefined;
-  /** See `Command.restrictsDrop`. */
-  readonly restrictsDrop?: boolean | undefined;
 }
 
 /** What to do. forwarded-request.ts has the form in which it travels between nodes. */

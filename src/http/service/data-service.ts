@@ -105,7 +105,7 @@ export class DataService {
   constructor(options: DataServiceOptions) {
     this.#options = options;
     const { backend, authorizer, recorder } = options;
-    this.#steps = { backend, authorizer, recorder, stepsInProgress: new Map() };
+    this.#steps = { backend, authorizer, recorder, stepsInProgress: new Map(), migration: {} };
     this.#reads = new Reads(options.backend, options.reads, options.recorder);
     this.#readTransactions = new ReadTransactions(options.backend, options.transactions);
     this.#waitingWrites = new WaitingWrites(options.nowMs, options.transactions.idleMs);

@@ -32,7 +32,7 @@ export const messageOf = (
     claim: claimOf(request),
     idempotencyKey: 'idempotencyKey' in request ? (request.idempotencyKey ?? '') : '',
     foreignKeys: 'foreignKeys' in request ? request.foreignKeys : undefined,
-    restrictsDrop: 'restrictsDrop' in request ? request.restrictsDrop : undefined,
+    restrictsDrop: true,
     doubleQuotedStrings: options.doubleQuotedStrings,
     render: options.render,
     level,
@@ -72,7 +72,7 @@ export const requestOf = (message: ForwardRequest): DataRequest | undefined => {
 };
 
 const unflatten = (message: ForwardRequest): DataRequest | undefined => {
-  const { kind, texts, statements, transaction, foreignKeys, restrictsDrop, claim } = message;
+  const { kind, texts, statements, transaction, foreignKeys, claim } = message;
   const transactionId = message.transactionId || undefined;
   const idempotencyKey = message.idempotencyKey || undefined;
   const [first, second] = statements[0]?.positional ?? [];
@@ -92,7 +92,6 @@ const unflatten = (message: ForwardRequest): DataRequest | undefined => {
         claim,
         idempotencyKey,
         foreignKeys,
-        restrictsDrop,
       };
     case 'load-step':
       if (first instanceof Uint8Array) return { kind, step: decodeLoadStep(first) };
@@ -102,7 +101,7 @@ const unflatten = (message: ForwardRequest): DataRequest | undefined => {
     case 'transaction-open':
       return statements.length === 0
         ? { kind, foreignKeys }
-        : { kind, texts, statements, foreignKeys, restrictsDrop };
+        : { kind, texts, statements, foreignKeys };
     case 'transaction-commit':
     case 'transaction-rollback':
     case 'transaction-claim':

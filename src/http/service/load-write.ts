@@ -43,7 +43,7 @@ const limitErrors: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 ]);
 
 /** The same for the errors of a statement. The first is for a literal that must stay one. */
-const writerOnlyError = /^near "\?"|^replacing the table |^not enough args/;
+const writerOnlyError = /^near "\?"|^not enough args/;
 
 const options = { ...defaultOptions, timeoutMs: loadStepDeadlineMs, doubleQuotedStrings: true };
 

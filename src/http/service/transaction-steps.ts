@@ -39,6 +39,8 @@ export interface StepServices {
   readonly recorder: StatementRecorder;
   /** The step with SQL that each transaction has in this API server, by its ID and user. */
   readonly stepsInProgress: Map<string, RunningSql>;
+  /** The last transaction that was seen to have changed the schema. Only one holds the writer. */
+  readonly migration: { id?: string };
 }
 
 /** Whether a request is a step of an interactive transaction or of a Hrana stream. */
@@ -102,15 +104,19 @@ const openAndRun = async (services: StepServices, running: RunningSql): Promise<
 
 /**
  * Few transactions change the schema, so a step is first authorized for the committed one. If that
- * is wrong, the node runs nothing and returns the state of the transaction.
+ * is wrong, the node runs nothing and returns the state of the transaction. Its later steps are not
+ * guessed: each guess would make the reader undo the schema changes, and then repeat them all.
  */
 const runStatements = async (services: StepServices, running: RunningSql): Promise<DataResult> => {
-  const { backend, authorizer } = services;
-  const guess = await authorizeForCommittedSchema(authorizer, running);
+  const { backend, authorizer, migration } = services;
+  const id = continuedId(running.request);
+  const guess =
+    migration.id === id ? undefined : await authorizeForCommittedSchema(authorizer, running);
   let reply = await (guess === undefined
     ? inspect(backend, running)
     : run(services, running, guess));
   if (reply.kind === 'state') {
+    if (reply.prefix.length > 0) migration.id = id;
     const sql = await authorizer.authorize(running, connectionOf(running, reply));
     reply = await run(services, running, sql, reply.revision);
   }
@@ -143,10 +149,10 @@ const run = async (
   revision?: number,
 ): Promise<AcceptedReply> => {
   const { request, options, caller } = running;
-  const { claim, foreignKeys, restrictsDrop } = request;
+  const { claim, foreignKeys } = request;
   const statements = {
     // In Hrana a failed statement undoes only what it would undo in SQLite.
-    command: await commandOf(caller, sql, { transaction: !isHrana(options), restrictsDrop }),
+    command: await commandOf(caller, sql, { transaction: !isHrana(options) }),
     frees: sql.frees,
     render: options.render,
     shown: { statements: sql.statements.length, text: recorder.describeLast(sql) },

@@ -134,11 +134,7 @@ export const originOf = (caller: Caller): WriteOrigin => ({
 export const commandOf = (
   caller: Caller,
   sql: Pick<AuthorizedSql, 'texts' | 'statements' | 'schemaIndex' | 'access'>,
-  {
-    transaction = false,
-    foreignKeys,
-    restrictsDrop,
-  }: Pick<SqlRequest, 'transaction' | 'foreignKeys' | 'restrictsDrop'>,
+  { transaction = false, foreignKeys }: Pick<SqlRequest, 'transaction' | 'foreignKeys'>,
   idempotency?: Idempotency,
 ): Buffer | Promise<Buffer> => {
   const { user, requestId } = caller;
@@ -154,7 +150,6 @@ export const commandOf = (
       requestId,
       transaction,
       foreignKeys,
-      restrictsDrop,
       idempotency,
       credentialId,
       clientAddress,

@@ -137,11 +137,6 @@ const descriptor = {
           "foreignKeys"
          ]
         },
-        "_restrictsDrop": {
-         "oneof": [
-          "restrictsDrop"
-         ]
-        },
         "_credentialId": {
          "oneof": [
           "credentialId"
@@ -201,14 +196,6 @@ const descriptor = {
           "proto3_optional": true
          }
         },
-        "restrictsDrop": {
-         "type": "bool",
-         "id": 15,
-         "protoName": "restricts_drop",
-         "options": {
-          "proto3_optional": true
-         }
-        },
         "credentialId": {
          "type": "string",
          "id": 12,
@@ -225,7 +212,13 @@ const descriptor = {
           "proto3_optional": true
          }
         }
-       }
+       },
+       "reserved": [
+        [
+         15,
+         15
+        ]
+       ]
       },
       "Maintenance": {
        "oneofs": {

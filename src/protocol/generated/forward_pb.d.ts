@@ -107,7 +107,6 @@ export interface Command {
   idempotency: Idempotency | null;
   interactive: Interactive | null;
   foreignKeys?: boolean;
-  restrictsDrop?: boolean;
   credentialId?: string;
   clientAddress?: string;
 }

@@ -2,6 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import type { Writer } from '#db/writer/writer.ts';
+import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import {
   authorizeText,
   commandEntry,
@@ -10,6 +12,7 @@ import {
   executeJson,
   queryJson,
   readerIn,
+  resultsText,
   temporaryDirectory,
   writerIn,
 } from '#test/db/support.ts';
@@ -178,6 +181,16 @@ test('OR IGNORE does not bypass the rowid limit of an R-tree', (t) => {
   assert.match(queryJson(reader, ['SELECT id FROM r']), /\[\[7\]\]/);
 });
 
+/** Applies `DROP TABLE p` as an entry of 1.5, where it could cascade. Returns the results. */
+const replayDrop = (writer: Writer, transaction = false): string => {
+  const { appliedIndex, schemaIndex } = writer.state;
+  const entry = commandEntry(appliedIndex + 1, ['DROP TABLE p'], { schemaIndex, transaction });
+  const digest = Buffer.alloc(8);
+  const execution = { digest, cpuMs: 0, foreignKeys: true, failures: [], stored: undefined };
+  const data = encodeProposal({ ...decodeProposal(entry.data), execution });
+  return resultsText(writer.apply([{ ...entry, data }]).outcomes[0]?.outcome ?? assert.fail());
+};
+
 test('a DROP whose cascade leaves an R-tree open fails without stopping the writer', (t) => {
   const { writer } = setUp(t);
   executeJson(writer, [
@@ -187,7 +200,7 @@ test('a DROP whose cascade leaves an R-tree open fails without stopping the writ
       INSERT INTO r VALUES(NULL, 1, 2); SELECT count(*) FROM r; END`,
     'INSERT INTO p VALUES(1); INSERT INTO c VALUES(1)',
   ]);
-  assert.equal(executeJson(writer, ['DROP TABLE p']), '[{"error":"database table is locked"}]');
+  assert.equal(replayDrop(writer), '[{"error":"database table is locked"}]');
   assert.equal(executeJson(writer, ['DELETE FROM c']), '[{"rows_affected":1}]');
 });
 
@@ -200,7 +213,7 @@ test('a cascading DROP does not bypass the rowid limit of a full-text index', (t
     'INSERT INTO p VALUES(1); INSERT INTO c VALUES(1)',
   ]);
   for (const transaction of [false, true]) {
-    assert.match(executeJson(writer, ['DROP TABLE p'], { transaction }), /rowid_space_exhausted/);
+    assert.match(replayDrop(writer, transaction), /rowid_space_exhausted/);
   }
   assert.match(executeJson(writer, ["INSERT INTO f VALUES('y')"]), /"last_insert_id":1,/);
   assert.match(executeJson(writer, ['INSERT INTO p VALUES(9223372036854775807)']), /rowid_space/);

@@ -66,12 +66,3 @@ test('a search replaces enforcement, unless an action could run or a parent coul
   const late = open(deferred);
   assert.equal(late.checker.hasOrphans(late.run(orphan, false)), keysConflict);
 });
-
-test('the leader notices that a transaction replaces a parent and has lost its children', (t) => {
-  for (const isReplay of [false, true]) {
-    const { checker, run } = openChecker(t, 'ON DELETE CASCADE', { isReplay });
-    assert.equal(checker.findRebuildError(run('DROP TABLE parent', false)), undefined);
-    const error = checker.findRebuildError(run('CREATE TABLE parent(id PRIMARY KEY)', false));
-    assert.equal(error?.code, isReplay ? undefined : 'SQLITE_CONSTRAINT_FOREIGNKEY');
-  }
-});

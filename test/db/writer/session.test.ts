@@ -105,7 +105,6 @@ test('mixed foreign key settings are refused whole where a check cannot replace 
   const db = new Replicas(t, petsSchema);
   for (const texts of [
     [insertHistory, off, ...rebuildOwner, on, "REPLACE INTO owner VALUES (1, 'b')"],
-    [insertHistory, off, ...rebuildOwner, on, 'DROP TABLE owner'],
     [insertHistory, off, ...rebuildOwner, on, 'BEGIN; PRAGMA defer_foreign_keys=ON', insertOrphan],
     [insertHistory, off, insertOrphan, on, insertOrphan],
     [insertHistory, 'DELETE FROM owner', off, insertOrphan],

@@ -449,92 +449,43 @@ test('changes() is that of the last write, however statements are grouped into c
   }
 });
 
-test('a lone DROP TABLE changes child rows only on a stream that has turned foreign keys on', async (context) => {
+test('no form of request lets a DROP TABLE delete child rows, unless keys are off', async (context) => {
   const { connect } = await open(context, '');
-  const drop = 'DROP TABLE IF EXISTS main."P"';
-  const oneStep = { type: 'batch', batch: { steps: [{ stmt: { sql: `/**/ ${drop};` } }] } };
-  const attempt = async (key: string, value: string, ...requests: object[]): Promise<string> => {
-    const sql = `PRAGMA foreign_keys=OFF; DROP TABLE IF EXISTS p; DROP TABLE IF EXISTS c;
-      CREATE TABLE p(id INTEGER PRIMARY KEY, up UNIQUE REFERENCES p ON DELETE CASCADE);
-      CREATE TABLE c(p REFERENCES ${key}); INSERT INTO p VALUES (1, 1); INSERT INTO c VALUES (${value})`;
-    assert.deepEqual(codesOf(await connect().send({ type: 'sequence', sql })), ['ok']);
-    const db = connect();
-    const codes: string[] = [];
-    for (const request of requests) codes.push(...codesOf(await db.send(request)));
-    return `${codes.at(-1)} ${String(await db.value('SELECT count(p) FROM c'))}`;
-  };
-  const cascade = 'p ON DELETE CASCADE';
-  for (const key of [cascade, 'P(UP) ON DELETE SET NULL', 'p(id) ON DELETE SET DEFAULT'])
-    assert.equal(await attempt(key, '1', execute(drop)), 'SQLITE_AUTH 1');
-  const [refusal] = await connect().send(execute(drop));
-  assert.match(refusal?.error?.message ?? '', /rows of c.*on purpose.*goose.*GORM.*Connection/);
-  for (const [value, expected, ...requests] of [
-    ['1', 'SQLITE_AUTH 1', oneStep],
-    ['1', 'SQLITE_AUTH 1', execute('PRAGMA recursive_triggers=ON'), execute(drop)],
-    ['NULL', 'ok 0', execute(drop)],
-    ['99', 'ok 1', execute(drop)],
-    ['1', 'ok 1', execute('PRAGMA foreign_keys=OFF'), execute(drop)],
-    ['1', 'ok 0', execute('PRAGMA foreign_keys=ON'), execute(drop)],
-    ['1', 'ok 0', execute('BEGIN'), execute(drop), execute('COMMIT')],
-    ['1', 'ok 0', batch([drop])],
-    ['1', 'ok 0', { type: 'sequence', sql: drop }],
-  ] as const) {
-    assert.equal(await attempt(cascade, value, ...requests), expected, JSON.stringify(requests));
-  }
-});
-
-test('a script or batch that rebuilds a table loses no child rows, unless it sets foreign_keys', async (context) => {
-  const { connect } = await open(context, '');
-  const create = (name: string): string => `CREATE TABLE ${name}(id INTEGER PRIMARY KEY)`;
-  const copy = [create('fresh'), 'INSERT INTO fresh SELECT * FROM p'];
-  const [drop, rename] = ['DROP TABLE IF EXISTS main."P"', 'alter table fresh rename to [p]'];
-  const rebuild = [...copy, drop, rename];
   const script = (texts: readonly string[]) => ({ type: 'sequence', sql: texts.join(';') });
+  const steps = (...all: object[]) => ({ type: 'batch', batch: { steps: all } });
+  const probe = { stmt: { sql: 'SELECT 1' }, condition: { type: 'is_autocommit' } };
   const forms = {
     'closing script': (texts: readonly string[]) => [script(texts), close],
     script: (texts: readonly string[]) => [script(texts)],
-    batch: (texts: readonly string[]) => [
-      { type: 'batch', batch: { steps: texts.map((sql) => ({ stmt: { sql } })) } },
-    ],
+    batch: (texts: readonly string[]) => [steps(...texts.map((sql) => ({ stmt: { sql } })))],
+    singly: (texts: readonly string[]) => texts.map((sql) => execute(sql)),
+    'with probes': (texts: readonly string[]) =>
+      texts.map((sql) => steps({ stmt: { sql } }, probe)),
   };
   const setUp = script([
-    'PRAGMA foreign_keys=OFF',
-    ...['p', 'c', 'fresh', 'old', 'other'].map((name) => `DROP TABLE IF EXISTS ${name}`),
-    create('p'),
-    create('other'),
-    'CREATE TABLE c(p REFERENCES p ON DELETE CASCADE)',
+    'PRAGMA foreign_keys=OFF; DROP TABLE IF EXISTS p; DROP TABLE IF EXISTS c',
+    'CREATE TABLE p(id INTEGER PRIMARY KEY); CREATE TABLE c(p REFERENCES p ON DELETE CASCADE)',
     'INSERT INTO p VALUES (1); INSERT INTO c VALUES (1)',
   ]);
-  const refusal = 'SQLITE_AUTH 1';
+  const drop = 'DROP TABLE IF EXISTS main."P"';
   for (const [expected, ...texts] of [
-    [refusal, 'PRAGMA defer_foreign_keys=ON', ...rebuild, 'PRAGMA defer_foreign_keys=OFF'],
-    [refusal, ...copy, drop, 'PRAGMA legacy_alter_table=ON', rename],
-    [refusal, 'BEGIN', ...copy, drop, 'COMMIT', rename],
-    [refusal, ...copy, drop, 'BEGIN', rename, 'COMMIT'],
-    [refusal, ...rebuild, 'PRAGMA foreign_keys=ON'],
-    [refusal, 'CREATE TABLE old AS SELECT * FROM p', drop, create('p'), 'DROP TABLE old'],
-    [
-      refusal,
-      'ALTER TABLE p RENAME TO old',
-      create('p'),
-      'INSERT INTO p SELECT * FROM old',
-      'DROP TABLE old',
-    ],
-    [refusal, drop, create('IF NOT EXISTS p')],
-    ['ok 1', 'PRAGMA foreign_keys=OFF', ...rebuild],
-    ['ok 0', 'PRAGMA foreign_keys=ON', ...rebuild],
-    ['ok 0', 'DELETE FROM c', ...rebuild],
-    ['ok 0', drop, 'DROP TABLE other'],
-    ['ok 0', drop, 'DROP TABLE c', create('p'), create('c')],
-    ['ok 0', create('fresh'), 'DROP TABLE other', 'ALTER TABLE fresh RENAME TO other', drop],
+    ['refused 1', drop],
+    ['refused 1', 'PRAGMA foreign_keys=ON', drop],
+    ['refused 1', 'PRAGMA defer_foreign_keys=ON', drop],
+    ['refused 1', 'BEGIN', drop, 'COMMIT'],
+    ['dropped 1', 'PRAGMA foreign_keys=OFF', drop],
+    ['dropped 0', 'DELETE FROM p', drop],
   ] as const) {
     for (const [form, requestsOf] of Object.entries(forms)) {
       assert.deepEqual(codesOf(await connect().send(setUp)), ['ok']);
       const db = connect();
-      const [code] = codesOf(await db.send(...requestsOf(texts)));
+      const response = JSON.stringify(await db.send(...requestsOf(texts)));
       if (db.baton !== null) await db.send(close);
+      const outcome = /cannot drop the table p: .* rows of c/.test(response)
+        ? 'refused'
+        : 'dropped';
       const children = await connect().value('SELECT count(*) FROM c');
-      assert.equal(`${code} ${String(children)}`, expected, `${form}: ${texts.join('; ')}`);
+      assert.equal(`${outcome} ${String(children)}`, expected, `${form}: ${texts.join('; ')}`);
     }
   }
 });

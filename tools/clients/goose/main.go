@@ -61,7 +61,7 @@ func main() {
 		{keysOff, rebuild},
 	} {
 		err := migrate("2_rebuild.sql", lines...)
-		expect(err != nil && strings.Contains(err.Error(), "StatementBegin"), "advice", err)
+		expect(err != nil && strings.Contains(err.Error(), "rows of goose_child"), "advice", err)
 	}
 
 	check(migrate("2_rebuild.sql", noTransaction, "-- +goose StatementBegin",

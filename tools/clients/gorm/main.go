@@ -82,7 +82,7 @@ func main() {
 		Name string `gorm:"default:nobody;check:name <> ''"`
 	}
 	for _, err := range []error{db.AutoMigrate(&Owner{}), db.Migrator().DropTable(&Owner{})} {
-		expect(err != nil && strings.Contains(err.Error(), "db.Connection()"), "advice", err)
+		expect(err != nil && strings.Contains(err.Error(), "rows of pets"), "advice", err)
 	}
 	err = db.Connection(func(conn *gorm.DB) error {
 		conn = conn.Session(&gorm.Session{})

@@ -1,5 +1,5 @@
 // Copies a backup to a local file and verifies it before use: the size and digest of the stored
-// object, the integrity of the database, and its content hash.
+// object, the digest of the file in it, and the integrity of the database.
 
 import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
@@ -80,14 +80,16 @@ export async function* decompressBackup(chunks: AsyncIterable<Buffer>): AsyncGen
 const writeChunks = async (
   chunks: AsyncIterable<Buffer>,
   path: string,
-  bytesMax: number | undefined,
+  manifest: Manifest | undefined,
   files: FileSystem,
 ): Promise<void> => {
+  const { databaseBytes: bytesMax = Infinity, databaseSha256 } = manifest ?? {};
+  const hash = databaseSha256 === undefined ? undefined : createHash('sha256');
   using file = files.create(path);
   let bytes = 0;
   let nextCheckBytes = 0;
   for await (const chunk of chunks) {
-    if (bytesMax !== undefined && bytes + chunk.length > bytesMax) {
+    if (bytes + chunk.length > bytesMax) {
       throw invalidBackupError('holds a larger database than its manifest says');
     }
     if (bytes >= nextCheckBytes) {
@@ -95,16 +97,40 @@ const writeChunks = async (
       nextCheckBytes = bytes + spaceCheckBytes;
     }
     file.write([chunk], bytes);
+    hash?.update(chunk);
     countBulk(chunk.length);
     bytes += chunk.length;
+  }
+  if (hash?.digest('hex') !== databaseSha256) {
+    throw invalidBackupError('does not match its source database: the digest of the file differs');
   }
 };
 
 /**
- * Writes the database of a backup to the path of a new job, which verifies it.
+ * Writes the database of a backup to `path`, and compares it with the checksums of its manifest.
+ * The caller has a SQLite job check the file.
  *
  * @param identities age private keys. Without a manifest, they imply that the input is encrypted.
  * @throws CodedError `backup_invalid`, `disk_full`, and whatever `chunks` throws
+ */
+export const unpackBackup = (
+  chunks: AsyncIterable<Buffer>,
+  manifest: Manifest | undefined,
+  path: string,
+  files: FileSystem,
+  identities: readonly string[] = [],
+): Promise<void> => {
+  const source = manifest === undefined ? chunks : verifyChunks(chunks, manifest);
+  const encrypted =
+    manifest === undefined ? identities.length > 0 : manifest.recipients !== undefined;
+  const plain = decompressBackup(encrypted ? decrypt(source, identities) : source);
+  return writeChunks(plain, path, manifest, files);
+};
+
+/**
+ * Writes the database of a backup to the path of a new job, which checks it and hashes its rows.
+ *
+ * @throws as {@link unpackBackup}
  */
 export const fetchChunks = async (
   chunks: AsyncIterable<Buffer>,
@@ -113,11 +139,7 @@ export const fetchChunks = async (
   files: FileSystem,
   identities: readonly string[] = [],
 ): Promise<FileContent> => {
-  const source = manifest === undefined ? chunks : verifyChunks(chunks, manifest);
-  const encrypted =
-    manifest === undefined ? identities.length > 0 : manifest.recipients !== undefined;
-  const plain = decompressBackup(encrypted ? decrypt(source, identities) : source);
-  await writeChunks(plain, path, manifest?.databaseBytes, files);
+  await unpackBackup(chunks, manifest, path, files, identities);
   const content = await calls.verify({ path, isPrivateCopy: true });
   if (manifest !== undefined && content.digest !== manifest.content) {
     throw invalidBackupError('does not match its source database: its content hash differs');

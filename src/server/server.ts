@@ -8,6 +8,7 @@ import { tryRefresh } from '#base/configured-files/file-group.ts';
 import { removeTemporaryDirectories } from '#base/confinement/launch.ts';
 import { missingProtectionsHint } from '#base/confinement/protections.ts';
 import { readersSpillDirectory } from '#base/confinement/rights.ts';
+import { fitCheckCacheToBudget } from '#base/io/check-cache.ts';
 import type { NodeEffects } from '#base/io/effects.ts';
 import { useExtensions } from '#base/io/extension-list.ts';
 import { fitCollectionsToBudget } from '#base/io/garbage-collector.ts';
@@ -120,6 +121,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   finishInstallation(config, files);
   limitChains(config.tls.chainBytes);
   fitCollectionsToBudget(config.node.memoryBytes);
+  fitCheckCacheToBudget(config.node.memoryBytes);
   useExtensions(config.db.extensions);
   for (const { path } of config.db.extensions) log.info({ path }, 'using a SQLite extension');
   const missing = confineChildren(config);

@@ -63,6 +63,7 @@ export const startSqlite: StartSqliteJob = ({ directory }) => {
       inspect: async (request) => service.inspect(request),
       copy: (request) => service.copy(request),
       verify: async (request) => service.verify(request),
+      check: async (request) => service.check(request),
       startReplay: async (request) => service.startReplay(request),
       apply: async (request) => service.apply(request),
       finishReplay: async () => service.finishReplay(),

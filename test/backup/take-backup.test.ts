@@ -158,6 +158,7 @@ test('a corrupt, truncated, oversized, mismatching or non-database backup is ref
     [good.subarray(0, 2000), {}, /uncompress|bytes/],
     [Buffer.concat([good, good]), {}, /longer/],
     [good, { databaseBytes: manifest.databaseBytes - 1 }, /larger database/],
+    [good, { databaseSha256: '0'.repeat(64) }, /digest of the file differs/],
     [good, { content: '0'.repeat(64) }, /content hash differs/],
     [Buffer.from('not a database at all'.repeat(100)), undefined, /not a valid database/],
     [Buffer.alloc(0), {}, /0 bytes/],

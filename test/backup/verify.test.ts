@@ -1,12 +1,14 @@
 // Verification and restores while objects are deleted from the store.
 import assert from 'node:assert/strict';
-import { readdirSync, rmSync } from 'node:fs';
+import { hash } from 'node:crypto';
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { restoreTarget } from '#backup/restore/replay.ts';
+import { restoreTarget, restoreUnhashed, runPlanned } from '#backup/restore/replay.ts';
 import { verifyStore } from '#backup/restore/verify.ts';
 import type { BackupStore } from '#backup/store/backup-store.ts';
 import { rangesOf, readCatalog } from '#backup/store/catalog.ts';
+import { manifestNameOf, readManifest } from '#backup/store/object-names.ts';
 import { CodedError } from '#base/errors.ts';
 import { effects, temporaryDirectory } from '#test/db/support.ts';
 import { stockade } from '#test/e2e/support/cluster.ts';
@@ -79,6 +81,34 @@ test('a restore that loses its backup takes another, or says why it cannot', asy
   const options = interfering(third.name, () => database.store.remove(third.name));
   const { name, digest } = await restoreTarget(catalog, {}, options);
   assert.deepEqual([name, digest], [second.name, database.contentHash()]);
+});
+
+test('another value in a backup is found, by the digest of its file or by its rows', async (t) => {
+  const database = new ArchivedDatabase(t, oneTable);
+  const { store, storePath } = database;
+  database.write(["CREATE TABLE birds AS SELECT 'red ' || 'kite' AS name"]);
+  const { name } = await database.backUp({ compress: false });
+  const file = readFileSync(join(storePath, name));
+  file.write('red mite', file.indexOf('red kite'));
+  writeFileSync(join(storePath, name), file);
+  const manifest = { ...(await readManifest(store, name)), sha256: hash('sha256', file) };
+  const storeManifest = (databaseSha256: string | undefined): void =>
+    writeFileSync(
+      join(storePath, manifestNameOf(name)),
+      JSON.stringify({ ...manifest, databaseSha256 }),
+    );
+  const path = join(temporaryDirectory(t), 'restored.sqlite');
+  const options = { store, identities: [], path, effects, startSqlite, onProgress: () => {} };
+  const catalog = await readCatalog(store);
+  const restore = () => runPlanned(catalog, {}, options, restoreUnhashed);
+
+  storeManifest(manifest.databaseSha256);
+  await assert.rejects(restore(), refusal('backup_invalid', /digest of the file differs/));
+  // As before 1.6.
+  storeManifest(undefined);
+  await assert.rejects(restore(), refusal('backup_invalid', /content hash differs/));
+  storeManifest(manifest.sha256);
+  assert.match(String(await describe(verifyStore(catalog, {}, options))), /content hash differs/);
 });
 
 test('a manifest alone is no backup, and an empty store is an error', async (t) => {

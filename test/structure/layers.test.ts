@@ -299,6 +299,7 @@ const environment = /\bprocess\s*\.\s*env\b|\{[^}]*\benv\b[^}]*\}\s*(?:=\s*proce
 test('the environment is read in one file, except for what SQLite needs in child processes', () => {
   const readers = [
     'config/process-environment',
+    'base/io/check-cache',
     'base/io/extension-list',
     'base/io/library-copy',
     'base/confinement/plan',

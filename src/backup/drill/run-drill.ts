@@ -3,7 +3,7 @@
 
 import { createHash } from 'node:crypto';
 import { dirname } from 'node:path';
-import type { ReplayOptions } from '#backup/restore/replay.ts';
+import { type ReplayOptions, restoreUnhashed } from '#backup/restore/replay.ts';
 import { selectHistory } from '#backup/restore/target.ts';
 import { replayStage, type Stage, stagesOf, verifyStages } from '#backup/restore/verify.ts';
 import { writeObject } from '#backup/store/backup-store.ts';
@@ -18,6 +18,7 @@ import {
 import { CodedError, describeFailure, type ErrorCode } from '#base/errors.ts';
 import { timeUntilDueMs } from '#base/io/clock.ts';
 import { toJobError } from '#base/ipc/job.ts';
+import { removeBackupFile } from '#db/backup/backup-path.ts';
 
 /** This many consecutive drills check every object. */
 const roundsPerRotation = 7;
@@ -174,10 +175,12 @@ class Drill {
   }
 
   async #replay(stage: Stage): Promise<void> {
-    const { store, onProgress } = this.#options;
+    const { store, path, effects, onProgress } = this.#options;
     const { databaseBytes } = await readManifest(store, stage.backup.name);
     this.#requireSpace(spaceFactor * databaseBytes);
-    await replayStage(stage, {
+    // After the newest backup, there is no content to compare with.
+    const replay = stage.next === undefined ? restoreUnhashed : replayStage;
+    await replay(stage, {
       ...this.#options,
       onProgress: (progress) => {
         // The node's own files grow meanwhile, and take precedence.
@@ -185,6 +188,7 @@ class Drill {
         onProgress(progress);
       },
     });
+    removeBackupFile(path, effects.files);
   }
 
   #requireSpace(bytes: number): void {

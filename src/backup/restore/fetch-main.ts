@@ -2,7 +2,7 @@
 // IPC channel closes, it removes its files and exits.
 
 import { basename } from 'node:path';
-import { fetchChunks } from '#backup/fetch-backup.ts';
+import { unpackBackup } from '#backup/fetch-backup.ts';
 import { requireCompleteFile } from '#backup/incomplete-database.ts';
 import { announceCluster, findPredecessor } from '#backup/lineage/predecessor.ts';
 import { confinedSqlite, type SqliteJob } from '#backup/sqlite/sqlite-job.ts';
@@ -23,6 +23,8 @@ import {
   type RestoredDatabase,
   type RestoreProgress,
   restoreTarget,
+  restoreUnhashed,
+  runPlanned,
 } from './replay.ts';
 import { describeRanges, type RestoreTarget, selectRuns } from './target.ts';
 import { verifyStore } from './verify.ts';
@@ -45,9 +47,6 @@ export interface RestoreFileInfo {
   readonly index?: number;
   /** For a store; see `RestoredDatabase`. */
   readonly otherEngines?: readonly string[];
-  /** Content hash, hexadecimal. */
-  readonly content: string;
-  readonly rows: number;
   /** The size and hexadecimal digest of the file to replicate. */
   readonly bytes: number;
   readonly digest: string;
@@ -145,12 +144,20 @@ const fetchFor = async (
   if (origin.kind === 'file') {
     await requireCompleteFile(origin.path);
     const { stream } = await openStream(origin.path);
-    const { rows, digest } = await fetchChunks(stream, undefined, job, files);
-    return { name: basename(origin.path), rows, content: digest };
+    await unpackBackup(stream, undefined, job.path, files);
+    await job.calls.check(job.path);
+    return { name: basename(origin.path) };
   }
-  const { name, index, rows, digest, otherEngines } = await restore({ path, origin }, signal);
+  const { name, index, otherEngines } = await withCatalog(
+    { path, origin },
+    signal,
+    (catalog, target, options) => {
+      warnIfOutdated(catalog, target);
+      return runPlanned(catalog, target, options, restoreUnhashed);
+    },
+  );
   files.rename(path, job.path);
-  return { name, index, rows, content: digest, otherEngines };
+  return { name, index, otherEngines };
 };
 
 /** Fetches the backup and builds the database file to replicate. */

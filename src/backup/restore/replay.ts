@@ -1,7 +1,7 @@
 // Rebuilds a database from a backup and the archived entries after it. This process downloads and
 // decrypts them, and a SQLite job opens and applies them.
 import type { ArchiveSource } from '#backup/archive/segments.ts';
-import { fetchChunks } from '#backup/fetch-backup.ts';
+import { fetchChunks, unpackBackup } from '#backup/fetch-backup.ts';
 import type { SqliteJob, StartSqliteJob } from '#backup/sqlite/sqlite-job.ts';
 import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
 import { type Manifest, readManifest } from '#backup/store/object-names.ts';
@@ -31,6 +31,8 @@ export interface ReplayOptions extends ArchiveSource {
   readonly effects: NodeEffects;
   readonly startSqlite: StartSqliteJob;
   readonly onProgress: (progress: RestoreProgress) => void;
+  /** Hash the rows of the backup, even if the digest of its file shows that it is unchanged. */
+  readonly hashesBackup?: boolean;
   /** Also check that a cluster would load the database. That needs room for a second copy. */
   readonly triesLoad?: boolean;
 }
@@ -49,20 +51,28 @@ export interface RestoredDatabase extends FileContent {
   readonly rebuiltTables?: readonly string[];
 }
 
+/** {@link runPlanned} with {@link restoreDatabase}. */
+export const restoreTarget = (
+  catalog: Catalog,
+  target: RestoreTarget,
+  options: ReplayOptions,
+): Promise<RestoredDatabase> => runPlanned(catalog, target, options, restoreDatabase);
+
 /**
  * Plans a restore and runs it. If its objects are deleted meanwhile, as by retention, it starts
  * again with those that are left.
  *
- * @throws CodedError as {@link planRestore} and {@link restoreDatabase}
+ * @throws CodedError as {@link planRestore} and `restore`
  */
-export const restoreTarget = async (
+export const runPlanned = async <Result>(
   catalog: Catalog,
   target: RestoreTarget,
   options: ReplayOptions,
-): Promise<RestoredDatabase> => {
+  restore: (plan: RestorePlan, options: ReplayOptions) => Promise<Result>,
+): Promise<Result> => {
   const plan = await planRestore(options, catalog, target);
   try {
-    return await restoreDatabase(plan, options);
+    return await restore(plan, options);
   } catch (error) {
     const left = await readCatalog(options.store, target.cluster).catch(() => catalog);
     if (isListed(plan, left)) throw error;
@@ -74,7 +84,7 @@ export const restoreTarget = async (
       other.run.timeline === timeline &&
       other.lastIndex >= plan.lastIndex
     ) {
-      return restoreDatabase(other, options);
+      return restore(other, options);
     }
     const message = `${plan.backup.name} or entries after it were deleted during the restore`;
     throw new CodedError('not_found', message, {
@@ -113,6 +123,20 @@ export const restoreDatabase = async (
 };
 
 /**
+ * As {@link restoreDatabase}, for a caller that neither compares nor prints the content hash.
+ *
+ * @throws CodedError as {@link restoreDatabase}
+ */
+export const restoreUnhashed = async (plan: RestorePlan, options: ReplayOptions) => {
+  const { name, index } = plan.backup;
+  await using job = options.startSqlite({ directory: `${options.path}.replay` });
+  const { end } = await replayInJob(job, plan, options);
+  if (plan.lastIndex > index) await job.calls.check(job.path);
+  await job.moveResult(options.path);
+  return { name, ...end };
+};
+
+/**
  * Leaves the database of a plan at the path of a new job. Returns the content of the backup, and
  * where the replay has ended.
  *
@@ -125,17 +149,10 @@ export const replayInJob = async (
   options: ReplayOptions,
   undo?: UndoRequest,
 ) => {
-  const { store, identities, effects, onProgress } = options;
+  const { store, onProgress } = options;
   const { lastIndex } = plan;
   const { name, index } = plan.backup;
-  const manifest = await readManifest(store, name);
-  const base = await fetchChunks(
-    download(manifest, options),
-    manifest,
-    job,
-    effects.files,
-    identities,
-  );
+  const base = await fetchBase(job, await readManifest(store, name), options);
   await job.calls.startReplay({ path: job.path, name, index, undo });
   let done = 0;
   for await (const entries of readPlannedEntries(options, plan)) {
@@ -146,6 +163,22 @@ export const replayInJob = async (
     }
   }
   return { base, end: await job.calls.finishReplay() };
+};
+
+/** The digest of the file stands for the content hash, which was computed from the same bytes. */
+const fetchBase = async (
+  job: SqliteJob,
+  manifest: Manifest,
+  options: ReplayOptions,
+): Promise<FileContent> => {
+  const { identities, effects, hashesBackup } = options;
+  const chunks = download(manifest, options);
+  if (hashesBackup === true || manifest.databaseSha256 === undefined) {
+    return fetchChunks(chunks, manifest, job, effects.files, identities);
+  }
+  await unpackBackup(chunks, manifest, job.path, effects.files, identities);
+  await job.calls.check(job.path);
+  return { digest: manifest.content, rows: manifest.rows };
 };
 
 async function* download(

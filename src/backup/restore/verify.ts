@@ -103,7 +103,8 @@ export async function* verifyStore(
     lost: all.lost.filter(({ timeline }) => timeline === (target.timeline ?? timeline)),
   });
   const list = async () => select(await readCatalog(options.store, target.cluster));
-  yield* verifyStages(stagesOf(select(catalog)), list, (stage) => replayStage(stage, options));
+  const verify = (stage: Stage) => replayStage(stage, { ...options, hashesBackup: true });
+  yield* verifyStages(stagesOf(select(catalog)), list, verify);
   const suspected = new Set(findLosses(await list()).map(({ name }) => name));
   if (suspected.size === 0) return;
   for (const { name, message } of findLosses(await list())) {

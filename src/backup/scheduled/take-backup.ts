@@ -210,7 +210,7 @@ class BackupTaker {
       const { bytes, sha256 } = file;
       return await this.#send(
         file,
-        { ...state, databaseBytes: backup.bytes, bytes, sha256 },
+        { ...state, databaseBytes: backup.bytes, databaseSha256: backup.sha256, bytes, sha256 },
         backup,
       );
     } finally {

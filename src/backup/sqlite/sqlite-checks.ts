@@ -22,6 +22,7 @@ export const sqliteChecks: ChildChecks<SqliteService> = {
       fields({ ...state, content: digest, rows: count(), sha256: digest, openedMs: dateMs }),
     ),
     verify: shapeOf(fields({ digest, rows: count() })),
+    check: ignored,
     startReplay: ignored,
     apply: ignored,
     finishReplay: shapeOf(

@@ -7,7 +7,7 @@ import { CodedError } from '#base/errors.ts';
 import { invariant } from '#base/invariant.ts';
 import type { NodeEffects } from '#base/io/effects.ts';
 import { removeBackupFile } from '#db/backup/backup-path.ts';
-import { verifyBackupFile } from '#db/backup/backup-state.ts';
+import { checkBackupFile, verifyBackupFile } from '#db/backup/backup-state.ts';
 import { writeVerifiedCopy } from '#db/backup/verified-copy.ts';
 import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
 import { convertFile } from '#db/load/convert-file.ts';
@@ -76,6 +76,8 @@ export const createSqliteService = (effects: NodeEffects) => {
 
     /** As {@link verifyBackupFile}. */
     verify: ({ path, isPrivateCopy }: VerifyRequest) => verifyBackupFile(path, isPrivateCopy),
+    /** As {@link checkBackupFile}. */
+    check: checkBackupFile,
 
     startReplay: ({ undo, ...base }: ReplayRequest): void => {
       recorder = undo && new UndoRecorder(undo, files);

@@ -132,6 +132,8 @@ const manifestSchema = Type.Object({
   rows: count(),
   /** Size before compression. */
   databaseBytes: count(),
+  /** Hash of the database file, which was verified before it was compressed. New in 1.6. */
+  databaseSha256: Type.Optional(hexDigits(64)),
   bytes: count(),
   /** Hash of the stored object. */
   sha256: hexDigits(64),

@@ -8,6 +8,7 @@ import { prepareLaunch } from '#base/confinement/launch.ts';
 import type { Rights } from '#base/confinement/rights.ts';
 import { supportEnvironment } from '#base/confinement/support.ts';
 import { invariant } from '#base/invariant.ts';
+import { checkCacheEnvironment } from '#base/io/check-cache.ts';
 import { codeCacheEnvironment, writeCodeCache } from '#base/io/code-cache.ts';
 import { extensionsEnvironment } from '#base/io/extension-list.ts';
 import { relayOutput } from './child-output.ts';
@@ -112,6 +113,7 @@ export const spawnChild = (options: ChildOptions): Child => {
       ...runtimeEnvironment,
       ...codeCacheEnvironment(options.file),
       ...extensionsEnvironment(),
+      ...checkCacheEnvironment(),
       ...supportEnvironment(),
       ...options.environment,
       ...launch?.environment,

@@ -38,7 +38,7 @@ const requireListedNames = (engine: Engine): void => {
   }
 };
 
-const checkContent = (engine: Engine, copyPath: string | undefined): FileContent => {
+const checkPages = (engine: Engine, copyPath: string | undefined): void => {
   engine.execute('PRAGMA query_only = ON');
   engine.execute('PRAGMA cell_size_check = ON');
   // The schema is not authorized, so it may call nothing. A vector index loads only before this.
@@ -47,8 +47,6 @@ const checkContent = (engine: Engine, copyPath: string | undefined): FileContent
   const mayOpenWritable = copyPath !== undefined && engine.value('PRAGMA journal_mode') !== 'wal';
   const damage = mayOpenWritable ? findPageDamageInCopy(engine, copyPath) : findPageDamage(engine);
   if (damage !== undefined) throw invalidBackupError(damage);
-  const { digest, rows } = hashContent(engine, false);
-  return { digest, rows };
 };
 
 /**
@@ -61,14 +59,29 @@ export const verifyBackupFile = (
   path: string,
   isPrivateCopy = false,
   author: BackupAuthor = 'unknown',
-): FileContent => {
+): FileContent =>
+  withBackupFile(path, author, (engine) => {
+    checkPages(engine, isPrivateCopy ? path : undefined);
+    const { digest, rows } = hashContent(engine, false);
+    return { digest, rows };
+  });
+
+/** As {@link verifyBackupFile} of a private copy, without the slow hash. */
+export const checkBackupFile = (path: string): void =>
+  withBackupFile(path, 'unknown', (engine) => checkPages(engine, path));
+
+const withBackupFile = <Result>(
+  path: string,
+  author: BackupAuthor,
+  work: (engine: Engine) => Result,
+): Result => {
   try {
     using engine = openEngine(path, { readonly: true });
     if (author === 'unknown') {
       requireListedNames(engine);
       disableUnlistedRanks(engine);
     }
-    return checkContent(engine, isPrivateCopy ? path : undefined);
+    return work(engine);
   } catch (thrown) {
     if (thrown instanceof CodedError && thrown.code === 'backup_invalid') throw thrown;
     const error = thrown instanceof CodedError ? thrown : sqlErrorFrom(thrown);

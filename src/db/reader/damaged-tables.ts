@@ -1,5 +1,6 @@
 // Compares the tables of a live database with their indexes, which the content hash does not read.
 
+import { checkCachePragma } from '#base/io/check-cache.ts';
 import type { FileSystem } from '#base/io/file-system.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { checkableTables, checkTable } from '#db/snapshot/find-damage.ts';
@@ -21,6 +22,7 @@ export const findDamagedTables = (dataDirectory: string, files: FileSystem): rea
   // The writer has computed the indexed expressions with these.
   using _functions = defineDeterministicFunctions(engine);
   applySettings(engine, readerSettings);
+  engine.execute(checkCachePragma());
   return checkableTables(engine)
     .map(({ name }) => name)
     .filter((name) => isDamaged(engine, name))

@@ -2,6 +2,7 @@
 // evaluate generated columns and virtual tables, which a user can make fail. That must not block a
 // snapshot or a restore.
 
+import { checkCachePragma } from '#base/io/check-cache.ts';
 import { disableUnlistedRanks } from '#db/authorizer/extension-rules.ts';
 import { generatedColumnsOf } from '#db/sql/generated-columns.ts';
 import { quoteString } from '#db/sql/names.ts';
@@ -145,8 +146,10 @@ export const checkableTables = (engine: Engine) =>
  *
  * @throws SQLite's error if the file is unreadable
  */
-export const checkTables = (engine: Engine): readonly CheckedTable[] =>
-  checkableTables(engine).map(({ name, kind }) => {
+export const checkTables = (engine: Engine): readonly CheckedTable[] => {
+  engine.execute(checkCachePragma());
+  return checkableTables(engine).map(({ name, kind }) => {
     const check = (): string => checkTable(engine, name);
     return { name, finding: kind === 'table' ? ignoreStatementError(check) : check() };
   });
+};

@@ -111,7 +111,10 @@ export class IncomingSnapshot {
     try {
       await pipeline(
         Readable.from(readChunks(this.#file, offer.bytes, chunkBytes), { objectMode: false }),
-        createZstdDecompress({ params: { [constants.ZSTD_d_windowLogMax]: windowLogMax } }),
+        createZstdDecompress({
+          chunkSize: chunkBytes,
+          params: { [constants.ZSTD_d_windowLogMax]: windowLogMax },
+        }),
         async (chunks: AsyncIterable<Buffer>) => {
           for await (const chunk of chunks) {
             if (bytes + chunk.length > offer.rawBytes) {

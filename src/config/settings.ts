@@ -140,7 +140,7 @@ export const sections = {
     drainMs: integer(
       5000,
       [0, 600_000],
-      'How long a stopping node waits for requests, read-only transactions and idle connections.',
+      'How long a stopping node waits for idle connections and read-only transactions, and then for each request that it has accepted.',
     ),
     memoryBytes: integer(
       0,

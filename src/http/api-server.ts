@@ -117,8 +117,11 @@ export interface ApiServer {
   giveNotice(ms: number): Promise<void>;
   /** Waits up to `ms` for connections, requests and read-only transactions to end by themselves. */
   drain(ms: number): Promise<void>;
-  /** Stops accepting connections, and closes those that remain after `graceMs`. */
-  close(graceMs: number): Promise<void>;
+  /**
+   * Stops accepting connections, and closes those that remain after `graceMs`. A request that
+   * begins after `acceptMs` gets `shutting_down`, so each accepted one has at least the difference.
+   */
+  close(graceMs: number, acceptMs?: number): Promise<void>;
 }
 
 /** Creates an API server that is not listening yet. */
@@ -191,11 +194,11 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
       const isDrained = () => running.size + backend.snapshots === 0 && !connections.hasClients;
       await pollUntil(isDrained, ms, systemClock);
     },
-    close: async (graceMs) => {
+    close: async (graceMs, acceptMs = graceMs) => {
       changes.close();
       // Forwarded requests have no connection here.
-      const finished = pollUntil(() => running.size === 0, graceMs, systemClock);
-      const closed = listener.close(graceMs);
+      const finished = pollUntil(() => running.size + forwarded.size === 0, graceMs, systemClock);
+      const closed = listener.close(graceMs, acceptMs);
       await Promise.all([closed, queue.close(graceMs, closed), finished]);
       data.close();
       bodies.close();

@@ -74,6 +74,8 @@ const registerChecks = async (app: FastifyInstance, options: AppOptions): Promis
   app.addHook('onRequest', (request, reply, done) => {
     request.state = createState(request);
     reply.headers(securityHeaders);
+    if (app.services.listener.phase === 'refusing')
+      throw new CodedError('shutting_down', 'This node is stopping and takes no new requests');
     if (checkTarget(reply, options.hosts) === 'preflight') reply.code(204).send();
     else callBack(() => checkRequest(request), done);
   });

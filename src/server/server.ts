@@ -80,7 +80,7 @@ import { waitForListenAddresses } from './wait-for-addresses.ts';
 
 /** How long the writer may take to close the database. */
 const writerStopMs = 10_000;
-/** For a request that arrives just before the drain ends. */
+/** How long after the drain a request may still begin, on a connection that is open. */
 const lastRequestMs = 1000;
 const forwardedFlushMs = 60_000;
 
@@ -319,14 +319,12 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
       await Promise.all([handOver(), drains && apiServers.giveNotice(stopNoticeMs)]);
       // Release this process's copy of the socket, or clients could connect to an unserved port.
       handle.close();
-      const endMs = effects.clock.monotonicMs() + drainMs;
       if (drains) await apiServers.drain(drainMs);
       // It may have been elected meanwhile.
       if (node.raft.softState.term !== term) await node.leadership.handOver();
       users.close();
-      await apiServers.stop(
-        Math.max(endMs - effects.clock.monotonicMs(), drains ? lastRequestMs : 0),
-      );
+      // An idle connection can use up the drain, and begin a request only at its end.
+      await apiServers.stop(lastRequestMs + drainMs, lastRequestMs);
       if (config.cluster.leaveOnStop) await leave(node, log);
       await deregister(discovery, log);
       await node.stop();

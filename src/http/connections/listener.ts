@@ -69,7 +69,7 @@ export class Listener {
   #retiredBefore = 0;
   #closed: Promise<unknown> | undefined;
   /** The steps of a stop, in order. */
-  phase: 'serving' | 'notice' | 'draining' | 'closing' = 'serving';
+  phase: 'serving' | 'notice' | 'draining' | 'closing' | 'refusing' = 'serving';
   /** Set by `/readyz?linger`: a load balancer would take a closed port for a crash. */
   lingers = false;
 
@@ -149,21 +149,23 @@ export class Listener {
     if (!this.lingers) void this.#stopListening();
   }
 
-  /** Stops accepting connections, lets requests finish, and closes the rest after `graceMs`. */
-  async close(graceMs: number): Promise<void> {
+  /** Stops accepting connections, and after `acceptMs` requests. Closes the rest after `graceMs`. */
+  async close(graceMs: number, acceptMs: number): Promise<void> {
     this.phase = 'closing';
     this.#retiredBefore = Infinity;
     const closeIdle = (): void => {
       for (const { socket } of this.#pending.values()) if (socket.bytesRead === 0) socket.destroy();
       this.server.closeIdleConnections();
     };
+    const refuse = (): void => {
+      this.phase = 'refusing';
+    };
     // The HTTP server's own close() drops idle connections at once, and with them any request that
     // is in transit. Wait briefly instead, and read what has arrived first.
-    const idle = setInterval(() => setImmediate(closeIdle), Math.min(idleConnectionMs, graceMs));
-    const deadline = setTimeout(() => this.#options.connections.closeAll(), graceMs);
+    using _idle = setInterval(() => setImmediate(closeIdle), Math.min(idleConnectionMs, graceMs));
+    using _refusal = setTimeout(() => setImmediate(refuse), acceptMs);
+    using _deadline = setTimeout(() => this.#options.connections.closeAll(), graceMs);
     await this.#stopListening();
-    clearInterval(idle);
-    clearTimeout(deadline);
   }
 
   /** Resolves when the last connection has closed. */

@@ -262,6 +262,9 @@ class SocketSession {
 
   #dispatch(incoming: Incoming, request: Request): Promise<void> {
     const { type } = request;
+    const { phase } = this.#request.server.services.listener;
+    if (phase === 'refusing' && (type === 'run' || type === 'open_cursor'))
+      return this.#refuse(incoming, request.streamId, shuttingDown);
     switch (type) {
       case 'open_stream':
         return this.#answer(incoming, type, this.#openStream(incoming, request.streamId));
@@ -289,7 +292,8 @@ class SocketSession {
 
   #openStream({ client }: Incoming, id: number): JsonOrFailure {
     if (this.#streams.has(id)) return this.#violation(`The stream id ${id} is in use`);
-    if (this.#request.server.services.listener.phase === 'closing') return shuttingDown;
+    const { phase } = this.#request.server.services.listener;
+    if (phase === 'closing' || phase === 'refusing') return shuttingDown;
     if (!this.#stateCharge.keep(requestOverheadBytes)) return tooMuchState;
     this.#streams.set(id, {
       stream: Stream.create(client),
@@ -484,8 +488,11 @@ class SocketSession {
       return;
     }
     const { phase } = server.services.listener;
-    const isStopping = phase === 'draining' || phase === 'closing';
-    if (isStopping && this.#socket.isIdle && ![...this.#streams.values()].some(isInUse))
+    if (phase === 'serving' || phase === 'notice' || !this.#socket.isIdle) return;
+    // A transaction that can take no further step is not worth waiting for.
+    const isInUse = ({ stream, cursor }: OpenStream): boolean =>
+      cursor !== undefined || (phase !== 'refusing' && !stream.isAutocommit);
+    if (![...this.#streams.values()].some(isInUse))
       this.#socket.close(closeCodes.goingAway, 'The node is stopping');
   }
 
@@ -495,9 +502,6 @@ class SocketSession {
     for (const id of this.#storedTexts.keys()) this.#closeSql(id);
   }
 }
-
-const isInUse = ({ stream, cursor }: OpenStream): boolean =>
-  !stream.isAutocommit || cursor !== undefined;
 
 /** Returns what `parse` returns, or why it refused. */
 function* refusalOr<Parsed>(parse: Sliced<Parsed>): Sliced<Parsed | Failure> {

@@ -45,6 +45,7 @@ export const pluginErrors = (
     'unauthenticated',
     'too_many_attempts',
     'queue_full',
+    'shutting_down',
     'internal',
   ];
   if ((permissions.length > 0 && !permissionsOptional) || mutates) codes.push('permission_denied');

@@ -141,6 +141,8 @@ export interface ForwardedOptions {
 
 /** Serves the requests that other nodes, and other API servers of this node, forward. */
 export class ForwardedRequests {
+  /** The number of calls of `serve` that have not returned. */
+  size = 0;
   readonly #options: ForwardedOptions;
   /** Unfinished results. Their requests end by themselves if the forwarding node is lost. */
   readonly #results = new LRUCache<string, RestOfResult>({
@@ -160,6 +162,7 @@ export class ForwardedRequests {
     const startedMs = nowMs();
     let requestId = '';
     let charge: Charge | undefined;
+    this.size += 1;
     try {
       let message: ForwardRequest;
       // A short request is admitted at once, so that a cancellation right behind it finds it.
@@ -209,6 +212,7 @@ export class ForwardedRequests {
         microseconds: 0,
       });
     } finally {
+      this.size -= 1;
       charge?.end();
     }
   }

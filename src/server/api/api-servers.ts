@@ -99,7 +99,7 @@ export class ApiServers {
   #running: readonly ApiServerProcess[] = [];
   #next = 0;
   #lastNumber = 0;
-  #stopped = false;
+  #phase: 'serving' | 'draining' | 'closing' = 'serving';
   /** Unexpected exits since startup. */
   restarts = 0;
 
@@ -148,7 +148,9 @@ export class ApiServers {
     const server =
       this.#running.find(({ number }) => number === holder?.apiServer) ??
       this.#running[this.#next % this.#running.length];
-    if (server === undefined || server.channel.isCongested) return 'declined';
+    // A server that closes exits as soon as it is idle, which would leave the outcome unknown.
+    if (server === undefined || server.channel.isCongested || this.#phase === 'closing')
+      return 'declined';
     return server.calls.serveForwarded(request).catch(() => 'lost' as const);
   }
 
@@ -224,17 +226,17 @@ export class ApiServers {
 
   /** See `ApiServer.drain`. No server exits yet, because they pass requests to each other. */
   async drain(ms: number): Promise<void> {
-    this.#stopped = true;
+    this.#phase = 'draining';
     const replies = this.#callAll((server) => server.drain(ms));
     await withTimeout(replies, ms, undefined);
   }
 
-  /** Waits up to `graceMs` for running requests, then kills all API servers. */
-  async stop(graceMs: number): Promise<void> {
-    this.#stopped = true;
+  /** Waits up to `graceMs` for requests, then kills all API servers. See `ApiServer.close`. */
+  async stop(graceMs: number, acceptMs = graceMs): Promise<void> {
+    this.#phase = 'closing';
     const stopping = this.#running.map(async ({ child, calls }) => {
       const timer = setTimeout(() => child.kill(), graceMs);
-      await calls.close(graceMs).catch(() => undefined);
+      await calls.close(graceMs, acceptMs).catch(() => undefined);
       child.kill();
       await child.exited;
       clearTimeout(timer);
@@ -329,7 +331,7 @@ export class ApiServers {
   #onExit(server: ApiServerProcess): void {
     this.#setStalled(server, false);
     this.#all.delete(server);
-    if (this.#stopped || !this.#running.includes(server)) return;
+    if (this.#phase !== 'serving' || !this.#running.includes(server)) return;
     this.#running = this.#running.filter((other) => other !== server);
     server.child.kill();
     this.restarts += 1;
@@ -341,7 +343,7 @@ export class ApiServers {
   #restartLater(): void {
     this.#options.health?.reportExit();
     setTimeout(() => {
-      if (this.#stopped) return;
+      if (this.#phase !== 'serving') return;
       this.#startServer().catch((error: unknown) => {
         this.#options.log.error({ err: error }, 'an API server cannot be started');
         this.#restartLater();

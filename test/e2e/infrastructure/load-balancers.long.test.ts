@@ -33,15 +33,6 @@ const streamModule = '/usr/lib/nginx/modules/ngx_stream_module.so';
 const writeIntervalMs = 200;
 /** Those of test/orms/clients/busy.mjs, and the WebSocket. */
 const callKinds = 7;
-const stopNoticeMs = 2000;
-/** The default at full size. Beside other tests, raised as the guide advises for a busy machine. */
-const drainMs = isFullSize ? 5000 : 12_000;
-const timers = `raft.electionMs: ${isFullSize ? 600 : steadyElectionMs}\nnode.drainMs: ${drainMs}\n`;
-/**
- * The pause between calls and, beside other tests, how long the application keeps an idle
- * connection. A call on one that has outlasted the drain has only a second, as the guide warns.
- */
-const applicationTimesMs = isFullSize ? [5] : [100, drainMs / 4];
 
 interface Call {
   readonly kind: string;
@@ -53,7 +44,8 @@ interface Call {
 test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), async (t) => {
   await install(clients);
   const cluster = await Cluster.startEdited(
-    (text) => behindBalancer(text) + timers,
+    (text) =>
+      `${behindBalancer(text)}raft:\n  electionMs: ${isFullSize ? 600 : steadyElectionMs}\n`,
     ['--no-restart'],
     isFullSize ? programOfCommit(previousRelease) : undefined,
   );
@@ -110,7 +102,7 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
       const calls: Call[] = [];
       const busy = spawn(
         process.execPath,
-        ['busy.mjs', `https://127.0.0.1:${port}`, name, ...applicationTimesMs.map(String)],
+        ['busy.mjs', `https://127.0.0.1:${port}`, name, isFullSize ? '5' : '100'],
         {
           cwd: clients,
           env: { NODE_EXTRA_CA_CERTS: ca, DATABASE_TOKEN: token },
@@ -272,10 +264,7 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
       startMs = performance.now();
       running[0]?.kill('SIGTERM');
       await eventually('the idle connection is closed', async () => kept.destroyed);
-      assert.ok(
-        performance.now() - startMs >= stopNoticeMs + drainMs,
-        'it lasts for the notice and the drain',
-      );
+      assert.ok(performance.now() - startMs >= 7000, 'it lasts for the notice and the drain');
     },
   );
   await Promise.all(running.map((node) => killAndWait(node, 'SIGKILL')));

@@ -1,10 +1,15 @@
 // Planned changes of leader, and the steps of a stop. The limits are longer than a test may wait.
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { Agent, request } from 'node:https';
+import { text as textOf } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
 import { eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 import { prepareManualCluster, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
+import { sendRequest } from '#test/e2e/support/request.ts';
 
 const settings = `node.drainMs: 600000
 node.stopNoticeMs: 0
@@ -122,6 +127,36 @@ test('planned changes of leader', async (t) => {
     await stopped;
     await restart(2);
     await waitUntilReady(cluster, 2);
+  });
+
+  await t.test('a request that begins late in the drain has the whole time too', async () => {
+    const { config, httpPort } = nodeAt(1);
+    writeFileSync(config, readFileSync(config, 'utf8').replace('drainMs: 600000', 'drainMs: 10000'));
+    await restart(1);
+    await waitUntilReady(cluster, 1);
+    const agent = new Agent({ ca: readFileSync(cluster.file.ca), keepAlive: true });
+    const user = { name: 'admin', password: cluster.password };
+    await Promise.all([1, 2].map(() => sendRequest(agent, httpPort, '/status', { user })));
+    const stopped = stop(1, 'SIGTERM');
+    await eventually('its port is closed', async () => (await readiness()) === undefined);
+
+    // The pauses are the subject: the request lasts from 4 s to 12 s of a drain of 10 s.
+    await sleep(4000);
+    const late = request(`https://127.0.0.1:${httpPort}/db/execute`, {
+      method: 'POST',
+      agent,
+      auth: `admin:${cluster.password}`,
+      headers: { expect: '100-continue', 'content-type': 'application/json' },
+    });
+    const finish = async (): Promise<void> => {
+      await once(late, 'continue');
+      await once(Object.values(agent.freeSockets)[0]?.[0] ?? assert.fail(), 'close');
+      await sleep(1750);
+      late.end('["INSERT INTO t VALUES (4)"]');
+    };
+    const [[response]] = await Promise.all([once(late, 'response'), finish()]);
+    assert.match(await textOf(response), /"rows_affected":1/);
+    await stopped;
   });
 
   await t.test(

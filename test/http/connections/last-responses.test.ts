@@ -1,10 +1,15 @@
 // Requests that arrive on open connections during shutdown.
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { setImmediate, setTimeout } from 'node:timers/promises';
+import { connect } from 'node:tls';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import { withTimeout } from '#base/io/timers.ts';
 import { keepAliveTimeoutMs } from '#base/limits.ts';
 import { idleConnectionMs } from '#http/limits.ts';
-import { openTestApiServer } from '#test/http/test-api-server.ts';
+import { basic, openTestApiServer, testPassword } from '#test/http/test-api-server.ts';
 
 /** Gives up long before the keep-alive timeout, which would end a faulty wait by itself. */
 const assertEndsEarly = async (step: Promise<void>): Promise<void> => {
@@ -33,6 +38,22 @@ test('a request left unread while the process was paused is served', async (cont
   await new Promise<void>((resolve) => process.nextTick(resolve));
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2 * idleConnectionMs);
   assert.equal((await last).status, 200);
+  await closed;
+});
+
+test('a request that begins too late to have its time is refused, and not cut off', async (context) => {
+  const { apiServer, port, certificate } = await openTestApiServer(context);
+  const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca });
+  const accepted = once(apiServer.server, 'secureConnection');
+  socket.write('POST /db/execute HTTP/1.1\r\nHost: 127.0.0.1\r\n');
+  const [atServer] = await accepted;
+  await eventually('the headers have begun', async () => atServer.bytesRead > 0);
+  const closed = apiServer.close(60_000, 0);
+  await setTimeout(1);
+  await setImmediate();
+  socket.write(`Authorization: ${basic('admin', testPassword)}\r\nContent-Length: 0\r\n\r\n`);
+  const response = await text(socket);
+  assert.match(response, /^HTTP\/1.1 503 .*"code":"shutting_down".*"applied":"no"/s);
   await closed;
 });
 

@@ -426,6 +426,21 @@ test('at shutdown a socket takes no new streams, and closes after its transactio
   await stopped;
 });
 
+test('a socket can begin no work that the stop would cut off, and its transaction ends', async (context) => {
+  const { server, db } = await open(context);
+  // A cursor is work that was accepted, and keeps the socket open.
+  const cursor = { type: 'open_cursor', cursor_id: 1, batch: { steps: [{ stmt: { sql: 'SELECT 1' } }] } };
+  assert.equal(await codes(db.send(1, openStream, cursor)), 'ok ok');
+  await db.send(0, execute('BEGIN'), execute(insert(1)));
+  const stopped = server.apiServer.close(600_000, 0);
+  await eventually('it refuses', async () => (await codes(db.send(0, ids))) === 'SHUTTING_DOWN');
+  assert.equal(await codes(db.send(0, execute('COMMIT'))), 'SHUTTING_DOWN');
+  const fetch = { type: 'fetch_cursor', cursor_id: 1, max_count: 10 };
+  assert.equal(await codes(db.send(1, fetch, closeStream)), 'ok ok');
+  assert.equal(await db.closed, '1001 The node is stopping');
+  await stopped;
+});
+
 test('in a drain a socket takes new streams, and closes as soon as it has none', async (context) => {
   const { server, db } = await open(context);
   await db.send(0, execute('BEGIN'));

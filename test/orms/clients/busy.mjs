@@ -3,13 +3,8 @@ import assert from 'node:assert/strict';
 import { setTimeout } from 'node:timers/promises';
 import { drizzle } from 'drizzle-orm/libsql';
 import { sqliteTable, text } from 'drizzle-orm/sqlite-core';
-import { Agent, setGlobalDispatcher } from 'undici';
 
-const [url, prefix, pause, idleMsMax] = process.argv.slice(2);
-// By default, `fetch` keeps an idle connection for ten minutes.
-if (idleMsMax !== undefined) {
-  setGlobalDispatcher(new Agent({ keepAliveMaxTimeout: Number(idleMsMax) }));
-}
+const [url, prefix, pause] = process.argv.slice(2);
 const pauseMs = Number(pause);
 const authToken = process.env.DATABASE_TOKEN;
 const db = drizzle({ connection: { url, authToken } });

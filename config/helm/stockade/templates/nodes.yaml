@@ -57,7 +57,8 @@ spec:
       {{- with $.Values.priorityClassName }}
       priorityClassName: {{ quote . }}
       {{- end }}
-      # Covers preStop, raft.catchUpMs, node.drainMs, and db.transactionBlockMs for each attempt at a transfer.
+      # Covers preStop, raft.catchUpMs, node.stopNoticeMs, db.transactionBlockMs for each of three
+      # attempts at a transfer, and twice node.drainMs. With the defaults, that is 72 s.
       terminationGracePeriodSeconds: 90
       affinity: {{ toJson $.Values.affinity }}
       topologySpreadConstraints:

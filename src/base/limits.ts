@@ -93,6 +93,13 @@ export const headersTimeoutMs = 10_000;
 export const requestTimeoutMs = 30_000;
 /** Longer than load balancers keep idle connections (60 to 600 s), so that they close first. */
 export const keepAliveTimeoutMs = 620_000;
+/** TCP keepalive begins after this much silence. A NAT may forget a connection in four minutes. */
+export const tcpKeepAliveMs = 60_000;
+/**
+ * The timeout in the header Keep-Alive. A client that was frozen answered no probe, so it must give
+ * its connection up before `tcpKeepAliveMs`.
+ */
+export const keepAliveAdvertisedMs = 30_000;
 export const connectionsMax = 10_000;
 /** Connections to one API server on which no user has authenticated yet. */
 export const connectionsUnauthenticatedMax = 2048;

@@ -14,7 +14,7 @@ import {
   sourceOf,
   unmapped,
 } from '#base/io/addresses.ts';
-import { headerBytesMax, headersMax, headersTimeoutMs, keepAliveTimeoutMs } from '#base/limits.ts';
+import { headerBytesMax, headersMax, headersTimeoutMs, keepAliveAdvertisedMs, keepAliveTimeoutMs, tcpKeepAliveMs } from '#base/limits.ts';
 import {
   connectionCheckMs,
   idleConnectionMs,
@@ -179,6 +179,8 @@ export class Listener {
       socket.destroy();
       return;
     }
+    // By default, Node.js gives up after ten seconds without an answer, which a short outage lasts.
+    socket.setKeepAlive({ enable: true, initialDelay: tcpKeepAliveMs, interval: tcpKeepAliveMs / 4 });
     const connection = this.#options.connections.add(socket, unmapped(socket.remoteAddress));
     this.#pending.set(socket, connection);
     socket.once('close', () => this.#pending.delete(socket));
@@ -245,7 +247,9 @@ const createHttpsServer = (
     headersTimeout: headersTimeoutMs,
     // Only an upper bound: plugins/bodies.ts enforces a minimum rate.
     requestTimeout: loadBodyMsMax,
-    keepAliveTimeout: keepAliveTimeoutMs,
+    // Node.js advertises the first, and closes an idle connection after the sum.
+    keepAliveTimeout: keepAliveAdvertisedMs,
+    keepAliveTimeoutBuffer: keepAliveTimeoutMs - keepAliveAdvertisedMs,
     connectionsCheckingInterval: connectionCheckMs,
     maxHeaderSize: headerBytesMax,
     insecureHTTPParser: false,

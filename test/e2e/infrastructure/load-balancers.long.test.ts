@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
+import { connect } from 'node:tls';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
 import { hashPassword } from '#security/auth/hash-password.ts';
 import {
@@ -27,6 +28,7 @@ import { closeStream, openStream, SocketClient } from '#test/http/hrana/socket-c
 import { clients, install } from '#test/orms/install.ts';
 import { root } from '#test/structure/source-text.ts';
 import { isFullSize } from '#test/support/full-size.ts';
+import { secondsUntilProbe } from '#test/support/tcp-keepalive.ts';
 import { requires } from './programs.ts';
 
 const streamModule = '/usr/lib/nginx/modules/ngx_stream_module.so';
@@ -97,6 +99,15 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
   const token = application.bearer.slice('Bearer '.length);
 
   for (const name of ['HAProxy', 'nginx'] as const) {
+    await t.test(`${name} probes an idle client within a minute`, async (subtest) => {
+      await startBalancer(subtest, name);
+      const idle = connect({ host: '127.0.0.1', port, ca: readFileSync(ca) });
+      await once(idle, 'secureConnect');
+      const clientPort = idle.localPort ?? assert.fail();
+      await eventually('a probe is due', async () => secondsUntilProbe(port, clientPort) <= 60);
+      idle.destroy();
+    });
+
     await t.test(`${name}: no HTTPS call fails, and each write is stored once`, async (subtest) => {
       await startBalancer(subtest, name);
       const calls: Call[] = [];

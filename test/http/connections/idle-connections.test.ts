@@ -1,0 +1,25 @@
+// Idle connections, which a NAT may forget and a load balancer may reuse.
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { test } from 'node:test';
+import type { TLSSocket } from 'node:tls';
+import { eventually } from '#test/e2e/support/cluster.ts';
+import { openTestApiServer } from '#test/http/test-api-server.ts';
+import { secondsUntilProbe } from '#test/support/tcp-keepalive.ts';
+
+test('an idle connection', async (t) => {
+  const { apiServer, port, send } = await openTestApiServer(t);
+  const accepted = once(apiServer.server, 'secureConnection');
+  const { headers } = await send('GET', '/db/query?q=SELECT+1', { user: 'admin' });
+  const [socket] = (await accepted) as [TLSSocket];
+
+  await t.test('is advertised for 30 s, but outlasts a load balancer that keeps it for 600', () => {
+    assert.equal(headers['keep-alive'], 'timeout=30');
+    assert.equal(socket.timeout, 620_000);
+  });
+
+  await t.test('is probed within a minute', { skip: process.platform !== 'linux' }, async () => {
+    const clientPort = socket.remotePort ?? assert.fail();
+    await eventually('a probe is due', async () => secondsUntilProbe(port, clientPort) <= 60);
+  });
+});

@@ -1,21 +1,49 @@
 // Resolves host names like other programs: with the hosts file, search domains and DNS.
 import { promises as dns, type LookupAddress } from 'node:dns';
+import { withTimeout } from './timers.ts';
 
 /** Resolves to every address of a host. Rejects with a system error. */
 export type LookUp = (host: string) => Promise<LookupAddress[]>;
 
+/** A lookup that takes longer is late, and the name's last answer stands in for it. */
+const lateMs = 1000;
+/** Far more than a cluster has. Those of former members make way. */
+const namesMax = 1024;
+
 const pendingLookups = new Map<string, Promise<LookupAddress[]>>();
+/** From the oldest answer to the newest. */
+const lastAnswers = new Map<string, LookupAddress[]>();
+
+/**
+ * Asks the system each time, but returns the name's last answer if the lookup is late or fails, so
+ * that an outage of the name servers is not one of the cluster (as in RFC 8767). The caller must
+ * authenticate whatever it finds at an address, and sets a deadline.
+ */
+export const lookUp: LookUp = (host) => {
+  const lookup = sharedLookup(host);
+  const last = lastAnswers.get(host);
+  if (last === undefined) return lookup;
+  return withTimeout(lookup, lateMs, last).catch(() => last);
+};
 
 /**
  * A lookup holds a thread and cannot be cancelled. Callers therefore share it, or the retries for
- * one name that gets no answer would leave no thread for other names. The caller sets a deadline.
+ * one name that gets no answer would leave no thread for other names.
  */
-export const lookUp: LookUp = (host) => {
+const sharedLookup: LookUp = (host) => {
   const lookup =
-    pendingLookups.get(host) ??
-    dns.lookup(host, { all: true, order: 'ipv4first' }).finally(() => pendingLookups.delete(host));
+    pendingLookups.get(host) ?? askAndRemember(host).finally(() => pendingLookups.delete(host));
   pendingLookups.set(host, lookup);
   return lookup;
+};
+
+const askAndRemember: LookUp = async (host) => {
+  const addresses = await dns.lookup(host, { all: true, order: 'ipv4first' });
+  lastAnswers.delete(host);
+  lastAnswers.set(host, addresses);
+  const [oldest = ''] = lastAnswers.keys();
+  if (lastAnswers.size > namesMax) lastAnswers.delete(oldest);
+  return addresses;
 };
 
 /** For the option `lookup` of a request. Node.js asks for all addresses, and tries them in turn. */

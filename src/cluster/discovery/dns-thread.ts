@@ -5,7 +5,6 @@ import { promises as dns } from 'node:dns';
 import { isIP } from 'node:net';
 import { toCodedError } from '#base/errors.ts';
 import { serveThread } from '#base/ipc/thread.ts';
-import { resolveTimeoutMs } from '#replication/transport/limits.ts';
 import { type Target, targetsAt, targetsMax } from './discovery.ts';
 
 export interface DnsSettings {
@@ -18,6 +17,7 @@ export interface DnsSettings {
   readonly family: 0 | 4 | 6;
 }
 
+const tryTimeoutMs = 3000;
 const triesPerQuery = 2;
 
 /** A missing record is an empty result, not a failure. */
@@ -38,7 +38,7 @@ const emptyIfMissing = async <DnsRecord>(
 };
 
 const createResolver = ({ servers }: DnsSettings): dns.Resolver => {
-  const resolver = new dns.Resolver({ timeout: resolveTimeoutMs, tries: triesPerQuery });
+  const resolver = new dns.Resolver({ timeout: tryTimeoutMs, tries: triesPerQuery });
   if (servers.length > 0) resolver.setServers([...servers]);
   return resolver;
 };

@@ -47,8 +47,8 @@ export const redialMaxMs = 2000;
 export const reportedReasonsMax = 16;
 /** Covers the TCP connection and the TLS handshake. */
 export const dialTimeoutMs = 5000;
-/** How long a name may take to be resolved. */
-export const resolveTimeoutMs = 3000;
+/** How long a name may take to be resolved. glibc waits 5 s for each name server that is silent. */
+export const resolveTimeoutMs = 12_000;
 
 /** Open connections outlive the peer's certificate by this long, so expiry is not an outage. */
 export const expiryGraceMs = 24 * 3600 * 1000;

@@ -142,6 +142,10 @@ export const sections = {
       [0, 600_000],
       'How long a stopping node waits for idle connections and read-only transactions, and then for each request that it has accepted.',
     ),
+    avoidLeadership: flag(
+      false,
+      'Lead only while no other voter is fit to. For a voter that is far from the others.',
+    ),
     memoryBytes: integer(
       0,
       [0, 128 * TiB],

@@ -25,6 +25,8 @@ import type { Rebuild } from '#server/recovery/rebuild.ts';
 
 export interface NodeStateOptions {
   readonly self: NodeName;
+  /** `node.avoidLeadership`. */
+  readonly avoidsLeadership: boolean;
   readonly raft: Raft;
   readonly driver: RaftDriver;
   readonly feed: ApplyFeed;
@@ -85,6 +87,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
       dataUnusable: checker.refusesReads || checker.verifier.defersWrites,
       notServing: this.phase !== 'running' || removal.removed || !apiHealth.isRunning,
       unverified: !checker.verifier.isVerified,
+      avoidsLeadership: this.#options.avoidsLeadership,
       applying: feed.stalledMs >= behindMs,
       notReady: !this.#isReady,
     };

@@ -412,6 +412,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   const { removal } = gate;
   const state = new NodeState({
     self,
+    avoidsLeadership: config.node.avoidLeadership,
     raft,
     driver,
     feed,

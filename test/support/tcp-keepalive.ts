@@ -4,8 +4,8 @@ import { readFileSync } from 'node:fs';
 const keepAliveTimer = '02';
 
 /**
- * The seconds until the server's end of a connection on loopback sends a probe. Infinity if it never
- * will, or while it waits for an acknowledgment. See proc_net(5).
+ * The seconds until the server's end of a connection on loopback sends a probe. Infinity if it
+ * never will, or while it waits for an acknowledgment. See proc_net(5).
  */
 export const secondsUntilProbe = (serverPort: number, clientPort: number): number => {
   const portOf = (address = ''): number => Number.parseInt(address.split(':')[1] ?? '', 16);

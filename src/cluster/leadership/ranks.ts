@@ -39,6 +39,8 @@ const faultTable = {
   /** The first sign of `diskSlow`. Disks that slow down together must not move the leadership. */
   recentSyncSlow: { rank: ranks.impaired, movesLeader: false },
   unverified: { rank: ranks.impaired, movesLeader: true },
+  /** `node.avoidLeadership`. The operator knows what no node measures, such as its distance. */
+  avoidsLeadership: { rank: ranks.impaired, movesLeader: true },
   /** It is catching up after its start, or is cut off from this leader. */
   notReady: { rank: ranks.impaired, movesLeader: false },
 } as const satisfies Record<string, FaultRow>;

@@ -14,7 +14,14 @@ import {
   sourceOf,
   unmapped,
 } from '#base/io/addresses.ts';
-import { headerBytesMax, headersMax, headersTimeoutMs, keepAliveAdvertisedMs, keepAliveTimeoutMs, tcpKeepAliveMs } from '#base/limits.ts';
+import {
+  headerBytesMax,
+  headersMax,
+  headersTimeoutMs,
+  keepAliveAdvertisedMs,
+  keepAliveTimeoutMs,
+  tcpKeepAliveMs,
+} from '#base/limits.ts';
 import {
   connectionCheckMs,
   idleConnectionMs,
@@ -149,7 +156,7 @@ export class Listener {
     if (!this.lingers) void this.#stopListening();
   }
 
-  /** Stops accepting connections, and after `acceptMs` requests. Closes the rest after `graceMs`. */
+  /** Accepts no connection, and after `acceptMs` no request. Closes the rest after `graceMs`. */
   async close(graceMs: number, acceptMs: number): Promise<void> {
     this.phase = 'closing';
     this.#retiredBefore = Infinity;
@@ -180,7 +187,11 @@ export class Listener {
       return;
     }
     // By default, Node.js gives up after ten seconds without an answer, which a short outage lasts.
-    socket.setKeepAlive({ enable: true, initialDelay: tcpKeepAliveMs, interval: tcpKeepAliveMs / 4 });
+    socket.setKeepAlive({
+      enable: true,
+      initialDelay: tcpKeepAliveMs,
+      interval: tcpKeepAliveMs / 4,
+    });
     const connection = this.#options.connections.add(socket, unmapped(socket.remoteAddress));
     this.#pending.set(socket, connection);
     socket.once('close', () => this.#pending.delete(socket));

@@ -236,7 +236,7 @@ export class ApiServers {
     this.#phase = 'closing';
     const stopping = this.#running.map(async ({ child, calls }) => {
       const timer = setTimeout(() => child.kill(), graceMs);
-      await calls.close(graceMs, acceptMs).catch(() => undefined);
+      await calls.close({ graceMs, acceptMs }).catch(() => undefined);
       child.kill();
       await child.exited;
       clearTimeout(timer);

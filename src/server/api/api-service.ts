@@ -101,8 +101,8 @@ export const createApiService = (
     giveNotice: (ms: number) => started().apiServer.giveNotice(ms),
     drain: (ms: number) => started().apiServer.drain(ms),
     /** Refuses new requests, and resolves when the running ones have finished. */
-    close: async (graceMs: number, acceptMs: number): Promise<void> => {
-      await started().apiServer.close(graceMs, acceptMs);
+    close: async (times: { graceMs: number; acceptMs: number }): Promise<void> => {
+      await started().apiServer.close(times.graceMs, times.acceptMs);
       started().readers.close();
     },
   };

@@ -33,6 +33,7 @@ const noFaults: ReportedFaults = {
   dataUnusable: false,
   notServing: false,
   unverified: false,
+  avoidsLeadership: false,
   applying: false,
   notReady: false,
 };
@@ -113,6 +114,7 @@ test('each fault that moves a leader does so after two seconds, and the others n
     apiFailing: 'transfers to b at 2',
     dataUnusable: 'transfers to b at 2',
     unverified: 'transfers to b at 2',
+    avoidsLeadership: 'transfers to b at 2',
     notServing: 'stays',
     applying: 'stays',
     notReady: 'stays',

@@ -47,7 +47,10 @@ test('nodes that know each other by name', requirement, async (t) => {
     await eventually('the name server has started', async () => output.includes('started'));
     return server;
   };
-  const [primary, secondary] = [await startNameServer('127.0.0.2'), await startNameServer('127.0.0.3')];
+  const [primary, secondary] = [
+    await startNameServer('127.0.0.2'),
+    await startNameServer('127.0.0.3'),
+  ];
 
   primary.kill('SIGSTOP');
   const second = beside(

@@ -130,19 +130,23 @@ test('planned changes of leader', async (t) => {
   });
 
   await t.test('a request that begins late in the drain has the whole time too', async () => {
-    const { config, httpPort } = nodeAt(1);
-    writeFileSync(config, readFileSync(config, 'utf8').replace('drainMs: 600000', 'drainMs: 10000'));
+    const { config, url } = nodeAt(1);
+    writeFileSync(
+      config,
+      readFileSync(config, 'utf8').replace('drainMs: 600000', 'drainMs: 10000'),
+    );
     await restart(1);
     await waitUntilReady(cluster, 1);
     const agent = new Agent({ ca: readFileSync(cluster.file.ca), keepAlive: true });
+    const port = Number(new URL(url).port);
     const user = { name: 'admin', password: cluster.password };
-    await Promise.all([1, 2].map(() => sendRequest(agent, httpPort, '/status', { user })));
+    await Promise.all([1, 2].map(() => sendRequest(agent, port, '/status', { user })));
     const stopped = stop(1, 'SIGTERM');
     await eventually('its port is closed', async () => (await readiness()) === undefined);
 
     // The pauses are the subject: the request lasts from 4 s to 12 s of a drain of 10 s.
     await sleep(4000);
-    const late = request(`https://127.0.0.1:${httpPort}/db/execute`, {
+    const late = request(`${url}/db/execute`, {
       method: 'POST',
       agent,
       auth: `admin:${cluster.password}`,

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import type { TLSSocket } from 'node:tls';
+import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 import { secondsUntilProbe } from '#test/support/tcp-keepalive.ts';
@@ -13,12 +14,16 @@ test('an idle connection', async (t) => {
   const { headers } = await send('GET', '/db/query?q=SELECT+1', { user: 'admin' });
   const [socket] = (await accepted) as [TLSSocket];
 
-  await t.test('is advertised for 30 s, but outlasts a load balancer that keeps it for 600', () => {
-    assert.equal(headers['keep-alive'], 'timeout=30');
-    assert.equal(socket.timeout, 620_000);
-  });
+  await t.test(
+    'is advertised for 30 s, but outlasts a load balancer that keeps it for 600',
+    async () => {
+      assert.equal(headers['keep-alive'], 'timeout=30');
+      await eventually('the server has finished', async () => socket.timeout === 620_000);
+    },
+  );
 
-  await t.test('is probed within a minute', { skip: process.platform !== 'linux' }, async () => {
+  const onLinux = requiresThat(process.platform === 'linux', 'it needs /proc');
+  await t.test('is probed within a minute', onLinux, async () => {
     const clientPort = socket.remotePort ?? assert.fail();
     await eventually('a probe is due', async () => secondsUntilProbe(port, clientPort) <= 60);
   });

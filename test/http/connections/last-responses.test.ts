@@ -5,10 +5,10 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { setImmediate, setTimeout } from 'node:timers/promises';
 import { connect } from 'node:tls';
-import { eventually } from '#test/e2e/support/cluster.ts';
 import { withTimeout } from '#base/io/timers.ts';
 import { keepAliveTimeoutMs } from '#base/limits.ts';
 import { idleConnectionMs } from '#http/limits.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
 import { basic, openTestApiServer, testPassword } from '#test/http/test-api-server.ts';
 
 /** Gives up long before the keep-alive timeout, which would end a faulty wait by itself. */

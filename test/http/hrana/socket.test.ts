@@ -429,7 +429,11 @@ test('at shutdown a socket takes no new streams, and closes after its transactio
 test('a socket can begin no work that the stop would cut off, and its transaction ends', async (context) => {
   const { server, db } = await open(context);
   // A cursor is work that was accepted, and keeps the socket open.
-  const cursor = { type: 'open_cursor', cursor_id: 1, batch: { steps: [{ stmt: { sql: 'SELECT 1' } }] } };
+  const cursor = {
+    type: 'open_cursor',
+    cursor_id: 1,
+    batch: { steps: [{ stmt: { sql: 'SELECT 1' } }] },
+  };
   assert.equal(await codes(db.send(1, openStream, cursor)), 'ok ok');
   await db.send(0, execute('BEGIN'), execute(insert(1)));
   const stopped = server.apiServer.close(600_000, 0);

@@ -28,6 +28,7 @@ export const watchRank = (world: World, incarnation: Incarnation, model: ModelWr
     dataUnusable: has('unusable data'),
     notServing: has('a stop ahead'),
     unverified: has('unverified data'),
+    avoidsLeadership: false,
     applying: apply.ticks > 0,
     notReady: false,
   });

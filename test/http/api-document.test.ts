@@ -154,6 +154,8 @@ test('every documented plugin error occurs on every route', async (context) => {
       // Internal errors and audit failures cannot be requested. See plugins/internal-errors.test.ts
       // and test/security/audit.test.ts.
       if (code === 'internal' || code === 'audit_failed') continue;
+      // This one needs a connection that outlasts a drain. See connections/last-responses.test.ts.
+      if (code === 'shutting_down') continue;
       if (isBodyless(method) && /body|queue|media/.test(code)) continue;
       const response = await requests[code]?.(route, method);
       const label = `${method} ${route.path}: ${response?.text}`;

@@ -6,7 +6,9 @@ import { appendFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { isNodeRunning } from '#cli/cluster/admin-client.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
+import { sendSignal } from '#test/e2e/support/process-tree.ts';
 import { withoutExecve } from '#test/tools/pretend.ts';
 import { prepareNode } from './prepared-node.ts';
 
@@ -50,4 +52,16 @@ test('a node finishes its requests and exits with 0, however often SIGTERM arriv
   const [response] = await responded;
   assert.equal(response.resume().statusCode, 200);
   assert.deepEqual(await exited, [0, null], log);
+});
+
+test('a node does not outlive a launcher that is killed', async (t) => {
+  const { config, data } = await prepareNode();
+  const child = spawn(process.execPath, [withoutExecve, launcher, 'run', '--config', config], {
+    stdio: 'ignore',
+    detached: true,
+  });
+  t.after(() => sendSignal(-(child.pid ?? assert.fail()), 'SIGKILL'));
+  await eventually('the node runs', () => isNodeRunning(data));
+  child.kill('SIGKILL');
+  await eventually('the node has exited', async () => !(await isNodeRunning(data)));
 });

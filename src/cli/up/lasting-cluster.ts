@@ -9,7 +9,7 @@ import { requirePrivateDirectory } from '#cli/found-directory.ts';
 import { requireHarmlessConfig } from '#cli/node-config.ts';
 import { foundTarget, requirePath } from '#cli/target.ts';
 import { runApplication } from './application.ts';
-import { type UpLayout, upLayout } from './layout.ts';
+import { type NodeLayout, type UpLayout, upLayout, withNodes } from './layout.ts';
 import { readManifest } from './manifest.ts';
 import { memoryOptionFor, startNodes } from './nodes.ts';
 import { nodesDefault, portBaseDefault, type UpOptions } from './options.ts';
@@ -40,8 +40,9 @@ export const runLastingCluster = async (
   if (!isNew && isFound) requireHarmlessCluster(layout);
   if (!isNew && options.load !== undefined)
     report(`${options.load} is not loaded, because the cluster exists; see stockade restore`);
-  if (words.length > 0 && (await isServing(layout))) {
-    process.exitCode = await runApplication(words, layout);
+  const serving = words.length > 0 ? await servingNodes(layout) : [];
+  if (serving.length > 0) {
+    process.exitCode = await runApplication(words, withNodes(layout, serving));
     return;
   }
   const memoryOption = memoryOptionFor(count, options.memoryBytes);
@@ -90,7 +91,9 @@ const requireHarmlessCluster = ({ root, nodes }: UpLayout): void => {
     if (systemFiles.status(config) !== undefined) requireHarmlessConfig(root, config);
 };
 
-/** Whether another `up` runs this cluster. One that was killed has left its cluster.json. */
-const isServing = async ({ clusterFile, nodes }: UpLayout): Promise<boolean> =>
-  systemFiles.status(clusterFile) !== undefined &&
-  (await Promise.all(nodes.map(({ data }) => isNodeRunning(data)))).includes(true);
+/** The nodes that another `up` runs. One that was killed has left its cluster.json. */
+const servingNodes = async ({ clusterFile, nodes }: UpLayout): Promise<readonly NodeLayout[]> => {
+  if (systemFiles.status(clusterFile) === undefined) return [];
+  const running = await Promise.all(nodes.map(({ data }) => isNodeRunning(data)));
+  return nodes.filter((_, at) => running[at]);
+};

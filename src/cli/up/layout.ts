@@ -64,6 +64,12 @@ export const upLayout = (root: string, count: number, portBase: number, listen =
   }),
 });
 
+/** The layout with only some of its nodes, as after `stockade remove`. */
+export const withNodes = (layout: UpLayout, nodes: readonly NodeLayout[]): UpLayout => {
+  const url = nodes[0] === undefined ? layout.url : `https://${nodes[0].httpAddress}`;
+  return { ...layout, url, nodes: [...nodes] };
+};
+
 /**
  * Formats cluster.json, with absolute paths. It is written once all nodes are ready, updated when a
  * process ID changes, and removed on a clean stop.

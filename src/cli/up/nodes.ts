@@ -47,8 +47,9 @@ export const writeClusterFile = (
   layout: UpLayout,
   nodes: readonly SupervisedNode<NodeLayout>[],
 ): void => {
+  const members = nodes.filter(({ isStopped }) => !isStopped);
   writeFileAtomically(
-    { path: layout.clusterFile, content: Buffer.from(formatClusterFile(layout, nodes)) },
+    { path: layout.clusterFile, content: Buffer.from(formatClusterFile(layout, members)) },
     { files: systemFiles, random: cryptoRandom },
   );
 };

@@ -10,9 +10,11 @@ import { pollUntil } from '#base/io/timers.ts';
 import { listDirectory } from '#cli/admission/node-location.ts';
 import { withClient } from '#cli/client/api-client.ts';
 import { loadFile } from '#cli/client/transfer.ts';
+import { unlessStopped, withLocalNode } from '#cli/cluster/admin-client.ts';
 import { readPublicText } from '#config/data-directory/node-files.ts';
+import type { AdminMember } from '#protocol/admin-rpc.ts';
 import { exitCodeOfSignal, runApplication } from './application.ts';
-import type { NodeLayout, UpLayout } from './layout.ts';
+import { type NodeLayout, type UpLayout, withNodes } from './layout.ts';
 import { writeClusterFile } from './nodes.ts';
 import { type SupervisedNode, waitForStart } from './supervise.ts';
 import { type ClusterKind, welcomeText } from './welcome.ts';
@@ -37,10 +39,11 @@ export interface ServeOptions {
  * @throws CodedError `not_ready`, or the error of the load
  */
 export const serve = async (options: ServeOptions): Promise<void> => {
-  const { kind, layout, nodes, load, words, stop } = options;
-  if (!isLoopback(layout.listen))
-    report(`HTTPS listens on ${layout.listen}, where other machines may reach it`);
-  if (await waitForAllReady(options)) {
+  const { kind, nodes, load, words, stop } = options;
+  const { listen } = options.layout;
+  if (!isLoopback(listen)) report(`HTTPS listens on ${listen}, where other machines may reach it`);
+  const layout = withNodes(options.layout, await waitForMembers(options));
+  if (!stop.isRequested()) {
     if (load !== undefined) await Promise.race([loadInto(layout, load), stop.requested]);
     if (options.awaitsBackup) await waitForFirstBackup(options);
   }
@@ -66,27 +69,41 @@ const loadInto = (
     loadFile(client, file),
   );
 
-/** False if interrupted. @throws CodedError `not_ready` */
-const waitForAllReady = async ({
-  layout,
-  nodes,
-  stop,
-  progress,
-}: ServeOptions): Promise<boolean> => {
+/**
+ * Returns the nodes that are ready. Unless it is interrupted, that is all but those which have been
+ * removed from the cluster. It stops these, because they would never be ready.
+ *
+ * @throws CodedError `not_ready`
+ */
+const waitForMembers = async (options: ServeOptions): Promise<readonly NodeLayout[]> => {
+  const { kind, layout, nodes, stop, progress } = options;
   const ca = readPublicText(layout.httpsCa, systemFiles);
   const agent = new Agent({ keepAlive: true, secureContext: createSecureContext({ ca }) });
+  /** According to a node that is ready. */
+  let members: readonly AdminMember[] | undefined;
+  const probe = async ({ name, httpAddress, data }: NodeLayout) => {
+    if (members?.every((member) => member.name !== name)) return 'removed';
+    if (!(await isReady(httpAddress, agent))) return undefined;
+    if (kind !== 'resumed') return 'ready';
+    members ??= (await unlessStopped(withLocalNode(data, (node) => node.status())))?.members;
+    return members && 'ready';
+  };
   const ready = await Promise.all(
-    layout.nodes.map(async (node) => {
-      const isNodeReady = await waitForStart(node, nodes, stop, () =>
-        isReady(node.httpAddress, agent),
-      );
-      if (isNodeReady) progress(`node ${node.name} is ready`);
-      return isNodeReady;
+    nodes.map(async (node) => {
+      const { name } = node.layout;
+      const state = await waitForStart(node.layout, nodes, stop, () => probe(node.layout));
+      if (state === 'ready') progress(`node ${name} is ready`);
+      if (state === 'removed') {
+        progress(`node ${name} was removed from the cluster; continuing without it`);
+        await node.stop('SIGINT', removedGraceMs);
+      }
+      return state === 'ready' ? [node.layout] : [];
     }),
   ).finally(() => agent.destroy());
-  return ready.every(Boolean);
+  return ready.flat();
 };
 
+const removedGraceMs = 5000;
 const firstBackupMsMax = 60_000;
 
 /** Writes that come before it could not be undone. */

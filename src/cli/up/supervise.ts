@@ -37,6 +37,8 @@ export interface SupervisedNode<Layout extends NodeFiles> {
   readonly pid: number;
   /** It will not be restarted, or has exited repeatedly. */
   readonly hasFailed: boolean;
+  /** `stop` has been called. */
+  readonly isStopped: boolean;
   /** Sends `signal`, and SIGKILL after `graceMs`. Resolves when the node has exited. */
   stop(signal: 'SIGTERM' | 'SIGINT', graceMs: number): Promise<void>;
 }
@@ -111,6 +113,9 @@ export const superviseNode = <Layout extends NodeFiles>(
     },
     get hasFailed() {
       return exitsLeft <= 0;
+    },
+    get isStopped() {
+      return stopping;
     },
     stop: async (signal, graceMs) => {
       stopping = true;

@@ -70,6 +70,20 @@ test('three nodes start, the printed commands work, and the data survives a rest
   assert.deepEqual(await resumed.query(1, 'SELECT text FROM greeting', 'linearizable'), [
     ['hello'],
   ]);
+
+  await t.test('and so it does without a node that was removed', async () => {
+    const removal = await stockade(['remove', 'n1', '--data', join(directory, 'n2')]);
+    assert.equal(removal.code, 0, removal.stderr);
+    await resumed.stop();
+    const smaller = await Cluster.resume(directory, portBase, 3);
+    t.after(() => smaller.stop());
+    assert.deepEqual(smaller.file.nodes.map(({ name }) => name), ['n2', 'n3']);
+    assert.doesNotMatch(smaller.stdout, new RegExp(`:${portBase}\\b`));
+    const command = await stockade(['up', '--data', directory, '--', 'printenv', 'DATABASE_URL']);
+    assert.equal(command.stdout.trim(), smaller.file.nodes[0]?.url);
+    assert.deepEqual(await smaller.query(1, 'SELECT text FROM greeting'), [['hello']]);
+    await smaller.stop();
+  });
 });
 
 test('`npm start` runs a cluster from the bundles and stops on a signal to its process group', async (t) => {

@@ -71,7 +71,7 @@ export const timeoutOf = (
   if (job.kind === 'authorize') {
     // A limit on wall time would refuse harmless SQL whenever the machine is overloaded.
     const { cpuMs, stalledMs } = progress.measure(reader.sinceMs, now);
-    const schemaFactor = Math.max(1, reader.schemaObjects / ordinarySchemaObjects);
+    const schemaFactor = Math.max(1, (reader.schemaObjects ?? 0) / ordinarySchemaObjects);
     if (cpuMs > Math.min(job.cpuMsMax * schemaFactor, job.deadlineMs) * slowness)
       return slowToPrepare;
     return stalledMs > job.deadlineMs ? stalled : undefined;

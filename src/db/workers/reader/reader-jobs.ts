@@ -76,8 +76,8 @@ export interface PooledReader {
   isLoading: boolean;
   /** How often it has loaded the schema for the running job. */
   loads: number;
-  /** The number of objects in the schema that it last loaded. */
-  schemaObjects: number;
+  /** The number of objects in the schema. Undefined until it has loaded one. */
+  schemaObjects: number | undefined;
 }
 
 /** Whether a job continues an open snapshot, and so can run only on the reader that has it. */

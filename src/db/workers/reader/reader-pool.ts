@@ -509,7 +509,9 @@ export class ReaderPool {
     if (reader.isLoading || now - reader.sinceMs < 2 * poolTickMs) return;
     reader.user = running.user;
     recordRun(running.user, now - reader.sinceMs, now);
-    const refusal = this.#isTooLarge(reader) ? overMemoryLimit : timeoutOf(reader, running, now);
+    // No statement runs before the first load, whose announcement may still be in the pipe.
+    const isOverLimit = reader.schemaObjects !== undefined && this.#isTooLarge(reader);
+    const refusal = isOverLimit ? overMemoryLimit : timeoutOf(reader, running, now);
     if (refusal !== undefined) this.#kill(reader, refusal);
   }
 
@@ -672,7 +674,7 @@ export class ReaderPool {
       holder: undefined,
       isLoading: false,
       loads: 0,
-      schemaObjects: 0,
+      schemaObjects: undefined,
     };
     this.#scheduler.add(reader);
   }

@@ -426,12 +426,7 @@ test('loading the schema is charged to no statement, and a reader that cannot lo
   assert.equal(pool.killed, 0);
 
   residentBytes = 2 ** 40;
-  // A starved reader may be measured before it has begun to load, and its job is blamed then.
-  const code = await eventually('a reader is measured while it loads', async () => {
-    const outcome = await authorize('bob');
-    return outcome !== 'statement_too_expensive' && outcome;
-  });
-  assert.equal(code, 'not_ready');
+  assert.equal(await authorize('bob'), 'not_ready');
   assert.match(pool.startFailure ?? '', /schema needs more memory than db.readMemoryBytes/);
   // A node that is not ready gets no requests, so the pool has to try again by itself.
   residentBytes = 0;

@@ -1,10 +1,12 @@
 // The runner of the test suites, on tiny test files.
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
-import { existsSync, writeFileSync } from 'node:fs';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { existsSync, globSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { temporaryDirectory } from '#test/db/support.ts';
+import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
+import { root } from '#test/structure/source-text.ts';
 import { fillCompileCache } from '../../tools/test-runner/fill-compile-cache.ts';
 import {
   describeRun,
@@ -12,7 +14,13 @@ import {
   type RunOptions,
   runFiles,
 } from '../../tools/test-runner/run-files.ts';
-import { inOrderOf, isRequired } from '../../tools/test-runner/suites.ts';
+import {
+  inOrderOf,
+  isRequired,
+  isTimeSensitive,
+  listedPrefixes,
+  suiteOf,
+} from '../../tools/test-runner/suites.ts';
 
 /** Runs files with these tests. Only `required.cjs` is never left out. */
 const run = (
@@ -27,10 +35,11 @@ const run = (
     files: Object.keys(tests),
     directory,
     nodeOptions: [],
-    environment: {},
+    environmentOf: () => ({}),
     limitSeconds: Infinity,
     timeoutMsOf: () => 600_000,
     isRequired: (file) => file === 'required.cjs',
+    isTimeSensitive: () => false,
     print: () => undefined,
     signal: t.signal,
     ...overrides,
@@ -72,9 +81,8 @@ for (const [what, body, report] of [
   });
 }
 
-test('a file runs in a session of its own, until the run is aborted', async (t) => {
-  const body = `const fields = require('node:fs').readFileSync('/proc/self/stat', 'utf8').split(') ')[1];
-    console.error('leads:', Number(fields.split(' ')[3]) === process.pid);
+test('a file leads a process group, until the run is aborted', async (t) => {
+  const body = `console.error('leads:', process.kill(-process.pid, 0));
     return new Promise(() => setInterval(() => {}, 1000));`;
   const stop = new AbortController();
   let output = '';
@@ -95,14 +103,72 @@ test('without time, a required file still runs, and the others are named', async
   assert.match(summary, /^1 passed, 0 failed/m);
 });
 
-test('the fast suite and the simulator are required, and the order of the rest changes', () => {
-  const required = ['test/raft/flow.test.ts', 'test/sim/simulation.test.ts'];
-  const files = [...Array.from({ length: 20 }, (_, at) => `test/e2e/${at}.test.ts`), ...required];
-  assert.deepEqual(files.filter(isRequired), required);
-  const order = inOrderOf('one commit', files);
-  assert.deepEqual(order.slice(0, 2).toSorted(), required);
-  assert.deepEqual(order.toSorted(), files.toSorted());
-  assert.notDeepEqual(order.slice(2), inOrderOf('another', files).slice(2));
+test('a time-sensitive file gets a core, however idle the machine seems', async (t) => {
+  const log = join(temporaryDirectory(t), 'log');
+  // The files outlast the runner's first samples, after which it would start more of them.
+  const body = `const note = (text) => require('node:fs').appendFileSync(${JSON.stringify(log)}, text);
+    note('(');
+    return require('node:timers/promises').setTimeout(1500).then(() => note(')'));`;
+  const files = Array.from({ length: 3 }, (_, at) => [`${at}.cjs`, body]);
+  const machine = { cores: 1, cpuSeconds: () => 0 };
+  await run(t, Object.fromEntries(files), { machine, isTimeSensitive: (file) => file === '1.cjs' });
+  assert.equal(readFileSync(log, 'utf8'), '()()()');
+});
+
+const hidingProc = ['-m', 'sh', '-c', 'mount -t tmpfs none /proc && exec "$@"', 'sh'];
+const mayHideProc = spawnSync('unshare', [...hidingProc, 'true']).status === 0;
+
+test('the runner needs no /proc', requiresThat(mayHideProc, 'it needs root on Linux'), (t) => {
+  const file = join(temporaryDirectory(t), 'passes.cjs');
+  writeFileSync(file, "require('node:test').test('it', () => {});");
+  const runner = [process.execPath, join(root, 'tools/test-runner/main.mjs'), file];
+  const output = execFileSync('unshare', [...hidingProc, ...runner], { encoding: 'utf8' });
+  assert.match(output, /^1 passed, 0 failed/m);
+});
+
+const allFiles = globSync('test/**/*.test.ts', { cwd: root, exclude: ['**/node_modules'] });
+
+test('the fast suite covers every part, and the lists name no file that is gone', () => {
+  const fast = allFiles.filter((file) => suiteOf(file) === 'fast');
+  const parts = readdirSync(join(root, 'src')).filter((name) => !name.includes('.'));
+  const lacking = (prefixes: readonly string[], files: readonly string[]) =>
+    prefixes.filter((prefix) => !files.some((file) => file.startsWith(`test/${prefix}`)));
+  assert.deepEqual(
+    lacking(
+      [...parts, 'certs-tool', 'e2e'].map((part) => `${part}/`),
+      fast,
+    ),
+    [],
+  );
+  assert.deepEqual(lacking(listedPrefixes, allFiles), []);
+});
+
+test('the fast suite, the slow files and the simulator are required', () => {
+  const files = [
+    'raft/flow',
+    'e2e/smoke',
+    'http/routes/load-write',
+    'sim/simulation',
+    'e2e/a',
+    'a.long',
+  ];
+  assert.deepEqual(
+    files
+      .map((name) => `test/${name}.test.ts`)
+      .map((file) => `${suiteOf(file)} ${isRequired(file)}`),
+    ['fast true', 'fast true', 'long true', 'long true', 'long false', 'long false'],
+  );
+});
+
+test('a seed repeats an order, and shuffles only the files that may be left out', () => {
+  const order = inOrderOf('one', allFiles);
+  assert.deepEqual(order.toSorted(), allFiles.toSorted());
+  const groups = order.map((file) => `${!isRequired(file)} ${!isTimeSensitive(file)}`);
+  assert.deepEqual(groups, groups.toSorted());
+  assert.deepEqual(inOrderOf('one', allFiles.toReversed()), order);
+  const other = inOrderOf('another', allFiles);
+  assert.deepEqual(other.filter(isRequired), order.filter(isRequired));
+  assert.notDeepEqual(other, order);
 });
 
 test('filling the compile cache runs no file, and spares it the type stripper', (t) => {

@@ -16,7 +16,9 @@ export const fillCompileCache = ({
   directory,
   nodeOptions,
   environment,
-}: Pick<RunOptions, 'files' | 'directory' | 'nodeOptions' | 'environment'>): void => {
+}: Pick<RunOptions, 'files' | 'directory' | 'nodeOptions'> & {
+  readonly environment: NodeJS.ProcessEnv;
+}): void => {
   // All modules are compiled before the first one runs.
   const urls = [
     'data:text/javascript,process.exit()',

@@ -1,10 +1,12 @@
 // Runs tests with Node's test runner, each file in a process of its own.
 //
-//   npm test                       the fast suite
-//   npm run test:long              fault, fuzz and multi-node tests
+//   npm test                       the fast suite: every part, and a smoke test of three nodes
+//   npm run test:long              the long suite: slower files, and the system tests
+//   npm run test:all               both
 //   npm test -- PATH [PATH ...]    the given files, or all tests in the given directories
 //
-// With --minutes=N, files that would not finish in that time are left out, and named.
+// With --minutes=N, files that would not finish in that time are left out, and named. The order of
+// the files then depends on the commit, and is otherwise fixed. --order=SEED repeats that of a run.
 // --timeout=N gives each test N minutes. Other options, such as --test-name-pattern=REGEX,
 // go to Node.js.
 //
@@ -19,7 +21,14 @@ import { root } from '../launcher/find-node.mjs';
 import { bundlePackages } from './bundle-packages.ts';
 import { fillCompileCache } from './fill-compile-cache.ts';
 import { describeRun, runFiles } from './run-files.ts';
-import { inOrderOf, isLong, isRequired, timeoutMinutesOf } from './suites.ts';
+import {
+  inOrderOf,
+  isRequired,
+  isSystemTest,
+  isTimeSensitive,
+  suiteOf,
+  timeoutMinutesOf,
+} from './suites.ts';
 
 /**
  * @param {string} path
@@ -36,10 +45,14 @@ const findTestFiles = (path) =>
 const parameters = process.argv.slice(2);
 const paths = parameters.filter((parameter) => !parameter.startsWith('--'));
 const nodeOptions = parameters.filter((parameter) =>
-  /^--(?!long$|minutes=|timeout=)/.test(parameter),
+  /^--(?!(?:suite|minutes|order|timeout)=)/.test(parameter),
 );
-const minutes = parameters.find((parameter) => parameter.startsWith('--minutes='))?.split('=')[1];
-const timeout = parameters.find((parameter) => parameter.startsWith('--timeout='))?.split('=')[1];
+/** @param {string} name */
+const optionOf = (name) =>
+  parameters.findLast((parameter) => parameter.startsWith(`--${name}=`))?.split('=')[1];
+const [suite = 'fast', minutes, order, timeout] = ['suite', 'minutes', 'order', 'timeout'].map(
+  optionOf,
+);
 
 /** @param {string} reason */
 const refuse = (reason) => {
@@ -47,6 +60,7 @@ const refuse = (reason) => {
   process.exit(2);
 };
 for (const path of paths) if (!existsSync(path)) refuse(`${path} does not exist`);
+if (!['fast', 'long', 'all'].includes(suite)) refuse('--suite must be fast, long or all');
 if (minutes !== undefined && !/^-?\d+$/.test(minutes)) refuse('--minutes must be an integer');
 if (timeout !== undefined && !/^[1-9]\d{0,3}$/.test(timeout)) {
   refuse('--timeout must be from 1 to 9999 minutes');
@@ -56,15 +70,24 @@ const files =
   paths.length > 0
     ? [...new Set(paths.flatMap(findTestFiles))]
     : findTestFiles(join(root, 'test')).filter(
-        (file) => isLong(file) === parameters.includes('--long'),
+        (file) => suite === 'all' || suite === suiteOf(file),
       );
 if (files.length === 0) refuse(`there are no tests in ${paths.join(', ')}`);
 
-// Only long tests use a registry. With extra CAs, every process that uses TLS would parse them all.
-if (!files.some(isLong)) delete process.env['NODE_EXTRA_CA_CERTS'];
+const environment =
+  process.env['STOCKADE_TEST_SOURCES'] === '1'
+    ? process.env
+    : { ...process.env, STOCKADE_TEST_PROGRAMS: await currentPrograms() };
+// Only system tests use a registry. Every process that uses TLS would parse all extra CAs.
+const withoutExtraCas = { ...environment, NODE_EXTRA_CA_CERTS: undefined };
 
-const fromSources = process.env['STOCKADE_TEST_SOURCES'] === '1';
-const commit = spawnSync('git', ['rev-parse', 'HEAD'], { cwd: root, encoding: 'utf8' }).stdout;
+/** A machine that is too slow for all files must not always leave out the same ones. */
+const commitSeed = () =>
+  spawnSync('git', ['rev-parse', '--short', 'HEAD'], {
+    cwd: root,
+    encoding: 'utf8',
+  }).stdout?.trim();
+const seed = order ?? (minutes === undefined ? '' : (commitSeed() ?? ''));
 const preload = new URL('./preload.mjs', import.meta.url);
 preload.searchParams.set('packages', await bundlePackages());
 
@@ -76,26 +99,28 @@ for (const signal of /** @type {const} */ (['SIGINT', 'SIGTERM', 'SIGHUP'])) {
 
 /** @type {import('./run-files.ts').RunOptions} */
 const options = {
-  files: inOrderOf(commit ?? '', files),
+  files: inOrderOf(seed, files),
   directory: root,
   nodeOptions: [
     '--disable-warning=ExperimentalWarning',
     `--import=${preload.href}`,
     ...nodeOptions,
   ],
-  environment: fromSources
-    ? process.env
-    : { ...process.env, STOCKADE_TEST_PROGRAMS: await currentPrograms() },
+  environmentOf: (file) => (isSystemTest(file) ? environment : withoutExtraCas),
   limitSeconds: minutes === undefined ? Infinity : 60 * Number(minutes),
   isRequired,
+  isTimeSensitive,
   timeoutMsOf: (file) => 60_000 * Number(timeout ?? timeoutMinutesOf(file)),
   print: (text) => process.stdout.write(text),
   signal: exiting.signal,
 };
 if (files.length > 1) {
   options.print(`test: compiling ${files.length} files ...\n`);
-  fillCompileCache(options);
+  fillCompileCache({ ...options, environment: withoutExtraCas });
 }
+if (seed !== '') options.print(`test: running with --order=${seed}\n`);
 const run = await runFiles(options);
+const hasPassed = run.results.every(({ failed }) => failed === 0);
 process.stdout.write(describeRun(run));
-process.exitCode = run.results.every(({ failed }) => failed === 0) ? 0 : 1;
+if (!hasPassed && seed !== '') options.print(`To repeat this order, add --order=${seed}\n`);
+process.exitCode = hasPassed ? 0 : 1;

@@ -1,7 +1,7 @@
 // Runs test files side by side, as many as keep the cores busy, and reports where the time went.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { addAbortListener, once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { availableParallelism, cpus } from 'node:os';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
@@ -13,16 +13,26 @@ export interface RunOptions {
   /** The working directory of the tests. */
   readonly directory: string;
   readonly nodeOptions: readonly string[];
-  readonly environment: NodeJS.ProcessEnv;
+  readonly environmentOf: (file: string) => NodeJS.ProcessEnv;
   /** A file is left out if the slowest one so far would not finish by then. None is interrupted. */
   readonly limitSeconds: number;
   /** Whether a file runs regardless of the limit. */
   readonly isRequired: (file: string) => boolean;
+  /** While such a file runs, there is a core for each running file. */
+  readonly isTimeSensitive: (file: string) => boolean;
   /** The time for each test of a file, including its subtests. */
   readonly timeoutMsOf: (file: string) => number;
   readonly print: (text: string) => void;
+  /** By default, this one. */
+  readonly machine?: Machine;
   /** Kills the running files. Abort it before an early exit: Ctrl-C does not reach them. */
   readonly signal: AbortSignal;
+}
+
+interface Machine {
+  readonly cores: number;
+  /** The CPU time of all its processes so far. NaN if unknown, which keeps the concurrency low. */
+  readonly cpuSeconds: () => number;
 }
 
 export interface FileResult {
@@ -32,7 +42,7 @@ export interface FileResult {
   readonly failed: number;
   readonly skipped: number;
   readonly seconds: number;
-  /** Of the file's process and its descendants, except those that outlived their parent. */
+  /** Of its process and those descendants that did not outlive their parent. NaN without /proc. */
   readonly cpuSeconds: number;
 }
 
@@ -44,21 +54,28 @@ export interface Run {
   readonly cpuSeconds: number;
 }
 
-const cores = availableParallelism();
 const sampleSeconds = 0.5;
 const progressSeconds = 60;
 const slowestCount = 20;
 
 const nowSeconds = (): number => performance.now() / 1000;
 
-const machineCpuSeconds = (): number =>
-  cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys + times.irq, 0) /
-  1000;
+const describeSeconds = (seconds: number, digits = 1): string =>
+  Number.isNaN(seconds) ? '?' : seconds.toFixed(digits);
+
+const thisMachine: Machine = {
+  cores: availableParallelism(),
+  cpuSeconds: () => {
+    const busyMs = cpus().map(({ times }) => times.user + times.nice + times.sys + times.irq);
+    return busyMs.length === 0 ? Number.NaN : busyMs.reduce((sum, ms) => sum + ms) / 1000;
+  },
+};
 
 let reapedSeconds = 0;
 
 /** The CPU time of the children that exited since the last call: cutime and cstime of proc(5). */
 const takeReapedSeconds = (): number => {
+  if (!existsSync('/proc/self/stat')) return Number.NaN;
   const fields = readFileSync('/proc/self/stat', 'utf8').split(') ').at(-1)?.split(' ') ?? [];
   const before = reapedSeconds;
   reapedSeconds = (Number(fields[13]) + Number(fields[14])) / 100;
@@ -68,8 +85,9 @@ const takeReapedSeconds = (): number => {
 /** Also kills the nodes that a test has started, which have process groups of their own. */
 const killWithDescendants = (child: ChildProcess): void => {
   const isRunning = child.exitCode === null && child.signalCode === null;
-  for (const pid of isRunning && child.pid !== undefined ? processTreeOf(child.pid) : []) {
-    sendSignal(pid, 'SIGKILL');
+  if (isRunning && child.pid !== undefined) {
+    // The file's own process group too, for a system that does not list its processes.
+    for (const pid of [...processTreeOf(child.pid), -child.pid]) sendSignal(pid, 'SIGKILL');
   }
   // An orphan may still have the other ends, and `close` would wait for it.
   for (const stream of child.stdio) stream?.destroy();
@@ -97,7 +115,7 @@ const waitOrKill = async (child: ChildProcess, timeoutMs: number): Promise<strin
 
 /** Prints the output when the file has ended or, if it is the only one, as it comes. */
 const runFile = async (file: string, options: RunOptions): Promise<FileResult> => {
-  const { files, nodeOptions, directory, environment, print } = options;
+  const { files, nodeOptions, directory, environmentOf, print } = options;
   const startSeconds = nowSeconds();
   const timeoutMs = options.timeoutMsOf(file);
   const ownOptions = [
@@ -107,7 +125,7 @@ const runFile = async (file: string, options: RunOptions): Promise<FileResult> =
   ];
   const child = spawn(process.execPath, [...ownOptions, ...nodeOptions, file], {
     cwd: directory,
-    env: { ...environment, NODE_TEST_CONTEXT: undefined },
+    env: { ...environmentOf(file), NODE_TEST_CONTEXT: undefined },
     stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
     // With autogroups, Linux divides the CPU among sessions (sched(7)). In the runner's session,
     // all files with their clients and servers would get as much as one child process of a node.
@@ -136,7 +154,7 @@ const runFile = async (file: string, options: RunOptions): Promise<FileResult> =
   const failed = Math.max(count('fail') + count('cancelled'), hasSucceeded ? 0 : 1);
   const seconds = nowSeconds() - startSeconds;
   if (files.length > 1) {
-    const times = `${seconds.toFixed(1)} s, ${cpuSeconds.toFixed(1)} s of CPU`;
+    const times = `${seconds.toFixed(1)} s, ${describeSeconds(cpuSeconds)} s of CPU`;
     const totals = /^ℹ tests \d+\n(?:ℹ \w+ [\d.]+\n)+/m;
     print(`${failed > 0 ? 'FAILED' : 'ok'} ${file} (${times})\n${output.replace(totals, '')}`);
   }
@@ -147,23 +165,28 @@ const runFile = async (file: string, options: RunOptions): Promise<FileResult> =
  * One more file while a quarter of the machine is idle, and one fewer while none of it is. A fixed
  * number would leave cores idle while tests wait, and starve nodes into elections while they work.
  */
-const nextConcurrency = (current: number, busyShare: number): number => {
+const nextConcurrency = (current: number, busyShare: number, cores: number): number => {
   const step = Number(busyShare < 0.75) - Number(busyShare > 0.95);
   return Math.min(Math.max(current + step, cores), 2 * cores + 1, 16);
 };
 
 export const runFiles = async (options: RunOptions): Promise<Run> => {
-  const { files, limitSeconds, isRequired, print } = options;
+  const { files, limitSeconds, isRequired, isTimeSensitive, print } = options;
+  const { cores, cpuSeconds: machineCpuSeconds } = options.machine ?? thisMachine;
   const start = { seconds: nowSeconds(), cpuSeconds: machineCpuSeconds() };
   const waiting = [...files];
   const running = new Set<string>();
   const results: FileResult[] = [];
   const leftOut: string[] = [];
   const done = Promise.withResolvers<void>();
-  let concurrency = nextConcurrency(0, 1);
+  let concurrency = nextConcurrency(0, 1, cores);
 
+  // Nodes work in bursts, so an idle moment does not show that there is room for another file.
+  const hasRoom = (): boolean =>
+    running.size < concurrency &&
+    (running.size < cores || ![...running, ...waiting.slice(0, 1)].some(isTimeSensitive));
   const startFiles = (): void => {
-    while (running.size < concurrency) {
+    while (hasRoom()) {
       const file = waiting.shift();
       if (file === undefined) break;
       const slowestSeconds = Math.max(0, ...results.map(({ seconds }) => seconds));
@@ -186,7 +209,7 @@ export const runFiles = async (options: RunOptions): Promise<Run> => {
     sample = { seconds: nowSeconds(), cpuSeconds: machineCpuSeconds() };
     const busyCores =
       (sample.cpuSeconds - previous.cpuSeconds) / (sample.seconds - previous.seconds);
-    concurrency = nextConcurrency(concurrency, busyCores / cores);
+    concurrency = nextConcurrency(concurrency, busyCores / cores, cores);
     startFiles();
   }, 1000 * sampleSeconds);
   using _progress = setInterval(() => {
@@ -208,7 +231,7 @@ export const describeRun = ({ results, leftOut, seconds, cpuSeconds }: Run): str
     Math.round(results.reduce((total, result) => total + result[key], 0));
   const section = (title: string, lines: readonly string[]): readonly string[] =>
     lines.length === 0 ? [] : [title, ...lines.map((line) => `  ${line}`), ''];
-  const column = (value: number): string => value.toFixed(1).padStart(6);
+  const column = (value: number): string => describeSeconds(value).padStart(6);
   const slowest = results.toSorted((a, b) => b.seconds - a.seconds).slice(0, slowestCount);
   return [
     '',
@@ -222,7 +245,7 @@ export const describeRun = ({ results, leftOut, seconds, cpuSeconds }: Run): str
       results.filter(({ failed }) => failed > 0).map(({ file }) => file),
     ),
     `${results.length} files in ${Math.round(seconds)} s, ${leftOut.length} left out. CPU time: ` +
-      `${sum('cpuSeconds')} s in the files, ${Math.round(cpuSeconds)} s on the whole machine.`,
+      `${describeSeconds(sum('cpuSeconds'), 0)} s in the files, ${describeSeconds(cpuSeconds, 0)} s on the whole machine.`,
     `${sum('passed')} passed, ${sum('failed')} failed, ${sum('skipped')} skipped`,
     '',
   ].join('\n');

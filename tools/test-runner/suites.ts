@@ -1,10 +1,14 @@
-// Which test files belong to which suite, their order and their timeouts. Paths are from the
-// project's root.
+// Which test files belong to which suite, their order and their timeouts. Files are named by
+// their path from the project's root, and the lists hold prefixes of paths below test/.
 import { hash } from 'node:crypto';
 import { isFullSize } from '#test/support/full-size.ts';
+import { slowTests } from './slow-tests.ts';
 
-/** Prefixes of paths below test/ that belong to the long suite, besides *.long.test.ts. */
-const longTests = [
+/** The only file of the fast suite that starts a cluster. */
+const smokeTest = 'test/e2e/smoke.test.ts';
+
+/** Fault, fuzz and multi-node tests, besides *.long.test.ts. CI may lack the time for some. */
+const systemTests = [
   'cluster/consistency/repair',
   'cluster/snapshot/install-crash',
   'conformance/rqlite-',
@@ -21,8 +25,38 @@ const longTests = [
   'sim/simulation',
 ];
 
-export const isLong = (file: string): boolean =>
-  file.endsWith('.long.test.ts') || longTests.some((prefix) => file.startsWith(`test/${prefix}`));
+/** Tests that assert on deadlines or on who leads. A node that gets no CPU loses its leadership. */
+const timeSensitiveTests = [
+  'e2e/api/forwarding',
+  'e2e/backup/silent-leader',
+  'e2e/bootstrap/first-election',
+  'e2e/cost/',
+  'e2e/faults/',
+  'e2e/infrastructure/load-balancers',
+  'e2e/lifecycle/drain',
+  'e2e/membership/',
+  'e2e/recovery/flipped-bit',
+  'e2e/recovery/poison',
+  'e2e/security/handshake-floods',
+  'e2e/smoke',
+  'e2e/sql/long-writes',
+  'e2e/sql/transactions',
+  'e2e/storage/disk-faults',
+];
+
+/** For the test that finds entries whose files are gone. */
+export const listedPrefixes = [...slowTests, ...systemTests, ...timeSensitiveTests];
+
+const isIn = (prefixes: readonly string[], file: string): boolean =>
+  prefixes.some((prefix) => file.startsWith(`test/${prefix}`));
+
+export const isSystemTest = (file: string): boolean =>
+  file !== smokeTest && (file.endsWith('.long.test.ts') || isIn(systemTests, file));
+
+export const suiteOf = (file: string): 'fast' | 'long' =>
+  isSystemTest(file) || isIn(slowTests, file) ? 'long' : 'fast';
+
+export const isTimeSensitive = (file: string): boolean => isIn(timeSensitiveTests, file);
 
 /**
  * How long each test of a file may take. This only has to end a hang, so it is at least ten times
@@ -30,18 +64,25 @@ export const isLong = (file: string): boolean =>
  */
 export const timeoutMinutesOf = (file: string): number => {
   if (isFullSize) return 300;
-  return isLong(file) ? 30 : 10;
+  return isSystemTest(file) ? 30 : 10;
 };
 
-/** The fast suite and the simulator run however long they take. */
-export const isRequired = (file: string): boolean => !isLong(file) || file.startsWith('test/sim/');
+/** These files run however long they take. */
+export const isRequired = (file: string): boolean =>
+  !isSystemTest(file) || file.startsWith('test/sim/');
 
 /**
- * The required files first. The order of the others depends on the commit, so that a machine which
- * is too slow for all of them does not always leave out the same ones.
+ * The required files first. The time-sensitive ones stay together, because few files may run beside
+ * them. Within those groups, `seed` shuffles the files that are not required. A new file does not
+ * change the order of the others.
  */
-export const inOrderOf = (commit: string, files: readonly string[]): readonly string[] => {
-  const keyOf = (file: string): string =>
-    `${isRequired(file) ? 0 : 1}${hash('sha256', commit + file)}`;
-  return files.toSorted((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1));
+export const inOrderOf = (seed: string, files: readonly string[]): readonly string[] => {
+  const keyOf = (file: string): string => {
+    const group = `${isRequired(file) ? 0 : 1}${isTimeSensitive(file) ? 0 : 1}`;
+    return group + hash('sha256', isRequired(file) ? file : seed + file);
+  };
+  return files
+    .map((file) => ({ file, key: keyOf(file) }))
+    .sort((a, b) => (a.key < b.key ? -1 : 1))
+    .map(({ file }) => file);
 };

@@ -77,7 +77,10 @@ test('three nodes start, the printed commands work, and the data survives a rest
     await resumed.stop();
     const smaller = await Cluster.resume(directory, portBase, 3);
     t.after(() => smaller.stop());
-    assert.deepEqual(smaller.file.nodes.map(({ name }) => name), ['n2', 'n3']);
+    assert.deepEqual(
+      smaller.file.nodes.map(({ name }) => name),
+      ['n2', 'n3'],
+    );
     assert.doesNotMatch(smaller.stdout, new RegExp(`:${portBase}\\b`));
     const command = await stockade(['up', '--data', directory, '--', 'printenv', 'DATABASE_URL']);
     assert.equal(command.stdout.trim(), smaller.file.nodes[0]?.url);

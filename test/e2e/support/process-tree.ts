@@ -1,8 +1,26 @@
-// The processes of a node, as /proc shows them.
-import { readdirSync, readFileSync } from 'node:fs';
+// The processes of a node, as /proc or ps shows them.
+import { spawnSync } from 'node:child_process';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+
+interface ListedProcess {
+  readonly pid: number;
+  readonly parent: number;
+}
 
 /** All processes with their parents. Not every kernel provides a list of children. */
-const listProcesses = (): readonly { readonly pid: number; readonly parent: number }[] =>
+const listProcesses = (): readonly ListedProcess[] =>
+  existsSync('/proc/self') ? listFromProc() : listFromPs();
+
+const listFromPs = (): readonly ListedProcess[] => {
+  const { stdout } = spawnSync('ps', ['-A', '-o', 'pid=', '-o', 'ppid='], { encoding: 'utf8' });
+  // The output is null if there is no ps. On macOS, process 0 is its own parent.
+  return [...String(stdout).matchAll(/^ *([1-9]\d*) +(\d+)/gm)].map(([, pid, parent]) => ({
+    pid: Number(pid),
+    parent: Number(parent),
+  }));
+};
+
+const listFromProc = (): readonly ListedProcess[] =>
   readdirSync('/proc')
     .filter((name) => /^\d+$/.test(name))
     .flatMap((name) => {

@@ -22,6 +22,7 @@ export const errorDescriptions = {
   unreachable: 'Another node cannot be reached.',
   stale_read: 'The data on this node is older than the request allows.',
   key_reused: 'The Idempotency-Key was used for another request.',
+  mark_required: 'A repeatable write has no mark, or one that is older than the remembered keys.',
   schema_changed: 'The schema kept changing while the request waited.',
   transaction_ended: 'The transaction has ended or does not exist.',
   database_locked: 'A load of SQL text holds the write lock; nothing was changed.',

@@ -129,6 +129,8 @@ export const idempotencyRetentionMs = 3_600_000;
 export const idempotencyKeysPerUserMax = 200_000;
 /** Beyond this a user's oldest keys lose their results. A request of one statement counts 128. */
 export const idempotencyResultBytesPerUserMax = 32 * mib;
+/** The results kept for a repeatable libSQL write, besides 96 bytes for each statement. */
+export const repeatableResultBytesMax = 16 * kib;
 
 /** Default of `db.transactionTotalMs`, and the shortest time that an idle libSQL stream is kept. */
 export const transactionTotalMs = 120_000;

@@ -6,6 +6,7 @@ import { invariant } from '#base/invariant.ts';
 import { andThen, callBack } from '#base/io/awaitable.ts';
 import { registerWebSockets } from './connections/bounded-socket.ts';
 import { RequestQueue } from './connections/request-queue.ts';
+import { repeatableRoute } from './hrana/repeatable.ts';
 import { hranaRoutes } from './hrana/routes.ts';
 import { hranaSubprotocols } from './hrana/socket-session.ts';
 import { registerOpenApi } from './openapi/document.ts';
@@ -100,6 +101,7 @@ export const registerRoutes = (app: FastifyInstance): void => {
   app.register(dbRoutes);
   app.register(transactionRoutes);
   app.register(hranaRoutes);
+  app.register(repeatableRoute);
   app.register(backupRoutes);
   app.register(changesRoutes);
   app.register(loadRoutes);

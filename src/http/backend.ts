@@ -161,6 +161,10 @@ export interface NodeView {
   readonly generation: number;
   /** Every member understands batons that carry a transaction. */
   readonly transactionBatons: boolean;
+  /** No member is known to run a release without writes that have a mark. */
+  readonly repeatableWrites: boolean;
+  /** See `historyOf`. Empty while the node has no log. */
+  readonly history: string;
 }
 
 /** The leader's name and addresses. */

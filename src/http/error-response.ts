@@ -50,6 +50,8 @@ export const statusOf = (code: ErrorCode): number => {
     // The request is valid, but the auth file is not.
     case 'auth_file_invalid':
       return 422;
+    case 'mark_required':
+      return 428;
     case 'too_many_attempts':
     case 'queue_full':
       return 429;

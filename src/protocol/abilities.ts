@@ -15,6 +15,8 @@ export const abilities = [
   'audit-reads-rule',
   // Since 1.5: the call `exchangeWitnesses`.
   'witnesses',
+  // Since 1.6: writes with a mark.
+  'repeatable-writes',
 ] as const;
 
 export type Ability = (typeof abilities)[number];

@@ -103,11 +103,11 @@ export const decodeCommand = (input: Uint8Array): Command => {
   return command;
 };
 
-const checkedIdempotency = ({ key, digest, render }: Idempotency): Idempotency => {
+const checkedIdempotency = ({ key, digest, render, since }: Idempotency): Idempotency => {
   if (!isIdempotencyKey(key)) throw malformedMessage('an invalid idempotency key');
   if (digest.length !== digestBytes) throw malformedMessage(`a digest of ${digest.length} bytes`);
   if (render > renderMax) throw malformedMessage(`render ${render}`);
-  return { key, digest, render };
+  return since === undefined ? { key, digest, render } : { key, digest, render, since };
 };
 
 const checkInteractive = (id: string, seed: Uint8Array): void => {

@@ -28,6 +28,12 @@ export interface Idempotency {
   readonly digest: Uint8Array;
   /** The `renderBits` with which every replica stores the outcome. */
   readonly render: number;
+  /**
+   * The index of an entry that precedes all attempts at this request. The leader refuses a key that
+   * it does not know, unless it remembers all of the user's keys after that entry. Such a request
+   * also has more space for its results.
+   */
+  readonly since?: number | undefined;
 }
 
 /** Commits an interactive transaction, or checks whether it has committed. */

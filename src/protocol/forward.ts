@@ -57,6 +57,12 @@ export const forwardKinds = [
 
 export type ForwardKind = (typeof forwardKinds)[number];
 
+/** `KIND_MARKED_REQUEST`, which differs from `request` only between nodes. */
+const markedRequestKind = 17;
+
+const kindFrom = (number: number): ForwardKind | undefined =>
+  number === markedRequestKind ? 'request' : forwardKinds[number - 1];
+
 /** An API server: the name of its node, and its number there. */
 export interface Holder {
   readonly node: string;
@@ -126,6 +132,8 @@ export interface ForwardRequest extends Sql, SqlOverrides {
   readonly timeoutMs: number;
   /** Empty if the request has none. */
   readonly idempotencyKey: string;
+  /** Only for the kind `request`. See mark.ts. */
+  readonly mark?: string | undefined;
   /** Whole milliseconds. 0 selects the leader's default. */
   readonly linearizableTimeoutMs: number;
   readonly dbTimeoutMs: number;
@@ -199,7 +207,7 @@ export function* encodeForwardRequest(request: ForwardRequest): Sliced<Buffer> {
     ...request,
     statements,
     format: formatVersion,
-    kind: forwardKinds.indexOf(request.kind) + 1,
+    kind: request.mark === undefined ? forwardKinds.indexOf(request.kind) + 1 : markedRequestKind,
     level: levels.indexOf(request.level) + 1,
   };
   return isLong(statements)
@@ -229,7 +237,7 @@ export function* decodeForwardRequest(
   const message = yield* decodeMessage(input, limits);
   const { format, claim, ...fields } = message;
   checkFormat('forwarded request', format);
-  const kind = forwardKinds[fields.kind - 1];
+  const kind = kindFrom(fields.kind);
   const level = levels[fields.level - 1];
   if (kind === undefined) throw malformedMessage(`a forwarded request of kind ${fields.kind}`);
   if (level === undefined) throw malformedMessage(`a forwarded request of level ${fields.level}`);
@@ -250,7 +258,7 @@ export const decodeForwardHeader = (input: Uint8Array): ForwardHeader | undefine
   try {
     const header = decodeProto(ForwardHeaderSchema, input);
     checkCaller(header);
-    const kind = forwardKinds[header.kind - 1];
+    const kind = kindFrom(header.kind);
     return kind && { ...header, kind };
   } catch (error) {
     if (error instanceof CodedError) return undefined;

@@ -4,6 +4,7 @@
 import { EventEmitter } from 'node:events';
 import type { NodeName } from '#base/identity/names.ts';
 import { machineMs } from '#base/io/clock.ts';
+import { historyOf } from '#cluster/cdc/history.ts';
 import type { ConsistencyChecker } from '#cluster/consistency/consistency-checker.ts';
 import { behindMs, stallTicks } from '#cluster/leadership/limits.ts';
 import type { ReportedFaults } from '#cluster/leadership/rank-watch.ts';
@@ -12,6 +13,7 @@ import { type Members, votingNames } from '#cluster/membership/members.ts';
 import type { RemovalNotices } from '#cluster/peers/removal-notice.ts';
 import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
+import { type ClusterRecord, firstStoreIdOf } from '#protocol/member.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
@@ -55,6 +57,9 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
   /** The database is open, and has what was committed before the start. */
   #hasStarted = false;
   #publishedMs = 0;
+  #history:
+    | { readonly record: ClusterRecord; readonly term: number; readonly digits: string }
+    | undefined;
 
   constructor(options: NodeStateOptions) {
     super();
@@ -186,7 +191,19 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
       catchingUp: this.isCatchingUp || this.#isLoading,
       generation: supervisor.installCount,
       transactionBatons: members.allHave('transaction-batons'),
+      // Not `allHave`: a member that is down must not stop repeats, which are needed just then.
+      repeatableWrites: !members.anyLacks('repeatable-writes'),
+      history: this.#historyAt(members.latest.record, term),
     };
+  }
+
+  /** A view follows every batch, so the hash is computed only when its inputs change. */
+  #historyAt(record: ClusterRecord, term: number): string {
+    if (this.#history?.record !== record || this.#history.term !== term) {
+      const digits = firstStoreIdOf(record) === '' ? '' : historyOf(record, term);
+      this.#history = { record, term, digits };
+    }
+    return this.#history.digits;
   }
 
   get #isLoading(): boolean {

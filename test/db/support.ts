@@ -122,6 +122,8 @@ export interface CommandOptions {
   readonly foreignKeys?: boolean;
   /** An idempotency key. Its digest is computed from the statements. */
   readonly key?: string | undefined;
+  /** See `Idempotency.since`. */
+  readonly since?: number;
   readonly interactive?: Interactive;
 }
 
@@ -185,7 +187,9 @@ export const requestOf = (
     changesSchema: options.changesSchema ?? false,
     ...(options.foreignKeys === undefined ? {} : { foreignKeys: options.foreignKeys }),
     user: options.user ?? 'ada',
-    ...(options.key === undefined ? {} : { idempotency: idempotencyOf(options.key, statements) }),
+    ...(options.key === undefined
+      ? {}
+      : { idempotency: { ...idempotencyOf(options.key, statements), since: options.since } }),
     ...(options.interactive === undefined ? {} : { interactive: options.interactive }),
     requestId: `r${index}`,
   };

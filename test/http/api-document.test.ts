@@ -246,6 +246,7 @@ test('/openapi.json has every route with its methods and statuses, and nothing e
     'post /v2/pipeline',
     'post /v3/pipeline',
     'post /v3/cursor',
+    'post /v3/repeatable',
     'post /db/pipeline',
   ];
   for (const [method = '', path = ''] of hrana.map((name) => name.split(' '))) {

@@ -126,6 +126,8 @@ export class LocalBackend implements Backend {
       quarantined: false,
       generation: 0,
       transactionBatons: true,
+      repeatableWrites: true,
+      history: '0123456789abcdef',
       ...this.viewOverrides,
     };
   }

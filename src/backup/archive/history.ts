@@ -2,11 +2,13 @@
 
 import { unreachable } from '#base/invariant.ts';
 import { quoteString } from '#db/sql/names.ts';
+import { chainOf } from '#db/storage/outcome-chain.ts';
 import type { Command, Value, WriteOrigin } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { type CommandKind, commandKindOf } from '#protocol/command-kind.ts';
 import { decodeLoadStep } from '#protocol/load-step.ts';
 import { decodeMaintenance, decodeMaintenanceSender } from '#protocol/maintenance-codec.ts';
+import type { Outcome } from '#protocol/outcome.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/types.ts';
 
@@ -29,11 +31,18 @@ export interface ArchivedWrite {
   readonly statements: readonly ArchivedStatement[];
 }
 
+/** The digests of entries that ran nothing, because they repeat a request or only look one up. */
+const skippedDigests = (['repeated', 'key-reused', 'conflict'] satisfies Outcome['kind'][]).map(
+  (kind) => chainOf(kind).digest(),
+);
+
 /** Undefined if the entry is not a write. @throws CodedError `bad_request` if it is malformed */
 export const writeIn = (entry: Entry): ArchivedWrite | undefined => {
   if (entry.kind !== 'command') return undefined;
   const { index, data } = entry;
-  const { timeMs, command: bytes } = decodeProposal(data);
+  const { timeMs, command: bytes, execution } = decodeProposal(data);
+  if (execution && skippedDigests.some((digest) => digest.equals(execution.digest)))
+    return undefined;
   const only = (sql: string, { credentialId, clientAddress }: WriteOrigin = {}) => [
     { sql, positional: [], named: [], credentialId, clientAddress },
   ];

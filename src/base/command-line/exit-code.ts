@@ -52,6 +52,7 @@ export const exitCodeOf = (code: ErrorCode): number => {
     case 'leadership_lost':
     case 'stale_read':
     case 'key_reused':
+    case 'mark_required':
     case 'killed':
     case 'not_killable':
     case 'replica_differs':

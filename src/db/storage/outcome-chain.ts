@@ -71,3 +71,10 @@ export class OutcomeChain {
     return view;
   }
 }
+
+/** The outcomes of an entry that runs no statement. `code` is '' for success. */
+export const chainOf = (code: string): OutcomeChain => {
+  const chain = new OutcomeChain();
+  chain.record(code, 0, 0n);
+  return chain;
+};

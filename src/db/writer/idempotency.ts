@@ -3,12 +3,13 @@
 // writes, and is evicted only by age or by newer rows of the same user.
 //
 // The rows decide what a replica applies, so eviction must depend only on the log: ages are in
-// cluster time, and sizes are estimated from the request, never from its results.
+// cluster time, and keys are counted. Sizes decide only which rows keep their results.
 
 import {
   idempotencyKeysPerUserMax,
   idempotencyResultBytesPerUserMax,
   idempotencyRetentionMs,
+  repeatableResultBytesMax,
 } from '#base/limits.ts';
 import type { Engine, EngineStatement, SqlValue } from '#db/sqlite/connection.ts';
 import { type Command, purgeKeyPrefix } from '#protocol/command.ts';
@@ -61,12 +62,24 @@ const expirationsMax = 2;
 /** The estimated size of a row and its index entries, without results. */
 const rowBytes = 192;
 
-/** The space for results: ids, a short RETURNING or an error for each statement. */
-const resultBytesOf = ({ statements }: Command): number => 64 + 64 * statements.length;
+/**
+ * The space for results: ids, a short RETURNING or an error for each statement. An ORM reads every
+ * inserted row back, so a repeatable write has more. There, a result without rows has up to 96.
+ */
+const resultBytesMaxOf = ({ statements, idempotency }: Command): number =>
+  idempotency?.since === undefined
+    ? 64 + 64 * statements.length
+    : repeatableResultBytesMax + 96 * statements.length;
+
+/** Charged for all of its space, a repeatable write would displace others within a second. */
+const chargeOf = (command: Command, { error, results = '' }: StoredOutcome): number =>
+  command.idempotency?.since === undefined
+    ? resultBytesMaxOf(command)
+    : 64 + Buffer.byteLength(error) + Buffer.byteLength(results);
 
 /** Leaves out results that exceed the command's space. */
 export const storedOutcomeOf = (command: Command, error: string, results: string): StoredOutcome =>
-  Math.max(Buffer.byteLength(error), Buffer.byteLength(results)) <= resultBytesOf(command)
+  Math.max(Buffer.byteLength(error), Buffer.byteLength(results)) <= resultBytesMaxOf(command)
     ? { error, results }
     : { error: '', results: undefined };
 
@@ -150,6 +163,20 @@ export class IdempotencyStore {
     return this.#totalsOf(user).evictedThrough > index;
   }
 
+  /**
+   * Whether an earlier attempt at a command with `since` may have been applied, although
+   * {@link knownOutcome} does not say so.
+   *
+   * @param lastIndex the last applied entry. A later `since` is from another log.
+   */
+  mayHaveForgotten(command: Command, clusterTimeMs: number, lastIndex: number): boolean {
+    const { user, idempotency } = command;
+    if (idempotency?.since === undefined) return false;
+    const [entry, , , , , storedMs] = this.#row(queries.byKey, user, idempotency.key) ?? [];
+    if (entry !== undefined) return hasExpired(storedMs, clusterTimeMs);
+    return idempotency.since > lastIndex || this.hasEvictedAfter(user, idempotency.since);
+  }
+
   /** Describes the stored keys for a purge; see `keys` of `remnants` in result-schemas.ts. */
   surveyKeys(clusterTimeMs: number) {
     const sinceMs = clusterTimeMs - idempotencyRetentionMs;
@@ -166,7 +193,7 @@ export class IdempotencyStore {
   insert({ entry, clusterTimeMs, command, status, outcome }: FinishedRequest): void {
     const { user, idempotency, interactive } = command;
     this.#evictExpired(command, clusterTimeMs);
-    const resultBytes = resultBytesOf(command);
+    const resultBytes = chargeOf(command, outcome);
     this.#run(
       queries.insert,
       entry,

@@ -21,6 +21,7 @@ import { noBytes } from '#protocol/protobuf.ts';
 import { InteractiveTransaction } from './interactive.ts';
 import type { Marker } from './marker.ts';
 import {
+  keyForgotten,
   lockedByLoad,
   mixedForeignKeys,
   refusalFrom,
@@ -257,8 +258,9 @@ export class Leader {
   /** Why a command must not be executed, if there is a reason. Followers do not check this. */
   #objectionTo(command: Command, clusterTimeMs: number): StaleRequest | RefusedRequest | undefined {
     const { loads, idempotency } = this.#machine;
-    const { schemaIndex } = this.#machine.position;
+    const { index, schemaIndex } = this.#machine.position;
     if (loads.blocksWrites(clusterTimeMs)) return lockedByLoad;
+    if (idempotency.mayHaveForgotten(command, clusterTimeMs, index)) return keyForgotten;
     const { user, interactive } = command;
     if (command.schemaIndex === schemaIndex && interactive === undefined) return undefined;
     // A command with a known outcome runs no statement, so its schema does not matter.

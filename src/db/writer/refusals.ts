@@ -43,6 +43,12 @@ export const transactionForgotten = refused(
   'Query the data that it wrote.',
 );
 
+export const keyForgotten = refused(
+  'mark_required',
+  'the cluster may have forgotten keys since this mark: they were evicted, or it was rebuilt',
+  '',
+);
+
 /** For an error that depends on the machine, even if the statement caused it. */
 export const refusalFrom = ({ code, message }: SqlError): RefusedRequest => {
   if (code === 'SQLITE_NOMEM') {

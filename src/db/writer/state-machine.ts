@@ -22,7 +22,12 @@ import type { ResultLimits } from '#db/sqlite/results.ts';
 import { requireSettings } from '#db/storage/cluster-settings.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { makeCurrent } from '#db/storage/generations.ts';
-import { OutcomeChain, type OutcomeMark, outcomeMarkStride } from '#db/storage/outcome-chain.ts';
+import {
+  chainOf,
+  OutcomeChain,
+  type OutcomeMark,
+  outcomeMarkStride,
+} from '#db/storage/outcome-chain.ts';
 import {
   configurationKey,
   maintenanceKey,
@@ -650,13 +655,6 @@ export class StateMachine {
     this.#outcomes.push({ index, outcome: result });
   }
 }
-
-/** The outcomes of an entry that runs no statement. `code` is '' for success. */
-const chainOf = (code: string): OutcomeChain => {
-  const chain = new OutcomeChain();
-  chain.record(code, 0, 0n);
-  return chain;
-};
 
 /** Undefined for malformed bytes, on every replica. */
 const loadStepFrom = (command: Uint8Array): LoadStep | undefined => {

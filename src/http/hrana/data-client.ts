@@ -22,6 +22,7 @@ import type { Sliced } from '#protocol/sliced.ts';
 import { sqlFailureCodeOf } from '#protocol/statement-cost.ts';
 import { refused, type WriteRefusal } from '#protocol/write-request.ts';
 import { libsqlFreshnessMs } from '#security/auth/user-limits.ts';
+import type { Attempt } from './attempt.ts';
 import { Failure } from './messages.ts';
 
 /**
@@ -80,6 +81,8 @@ export type Defaults = 'libsql' | 'cluster';
 /** Lives as long as one HTTP request, or one request on a WebSocket. */
 export class DataClient {
   readonly charge: Charge;
+  /** Set if the client may repeat this request. */
+  attempt: Attempt | undefined;
   readonly #request: FastifyRequest;
   readonly #caller: Caller;
   readonly #defaults: Defaults;
@@ -110,9 +113,12 @@ export class DataClient {
     return this.#request.server.services.bodies.bytesMax;
   }
 
-  /** The client has disconnected, or its credentials were revoked. */
+  /**
+   * No result will reach the client: it has disconnected, its credentials were revoked, or its
+   * attempt fails as a whole.
+   */
   get isDisconnected(): boolean {
-    return this.#request.socket.destroyed;
+    return this.#request.socket.destroyed || this.attempt?.stoppedBy !== undefined;
   }
 
   /** The client has closed its side, as the kernel does when a process exits. */
@@ -153,6 +159,7 @@ export class DataClient {
     const message = 'The table rules of this user do not let it turn foreign keys off';
     const refusal = refused('permission_denied', message);
     this.#caller.recordDenial(refusal);
+    this.attempt?.noteRefusal(message);
     return this.counted(failureOf(refusal), refusal.code);
   }
 
@@ -201,8 +208,13 @@ export class DataClient {
    *   follower answer. Leave it off for what may write, or must see the leader's state.
    */
   send(request: DataRequest, hasUserLevel = false): Promise<DataReply> {
+    const prepared = this.attempt?.prepare(request) ?? request;
+    if (prepared.kind === 'refused') {
+      this.attempt?.note(request, prepared);
+      return Promise.resolve(prepared);
+    }
     const { data } = this.#request.server.services;
-    return this.#replyOf(data.run(this.#caller, request, this.#options(hasUserLevel)));
+    return this.#replyOf(request, data.run(this.#caller, prepared, this.#options(hasUserLevel)));
   }
 
   #options(hasUserLevel: boolean): RequestOptions {
@@ -236,20 +248,23 @@ export class DataClient {
     this.#spentBytes = 0;
   }
 
-  async #replyOf(result: Promise<DataResult>): Promise<DataReply> {
+  async #replyOf(request: DataRequest, result: Promise<DataResult>): Promise<DataReply> {
     this.#releaseSpentBytes();
     try {
       const { json: bytes, error, rest } = await result;
       const json = bufferOf(bytes);
+      this.attempt?.note(request, undefined);
       if (rest === undefined) return { kind: 'results', json, error };
-      const next = () => this.#replyOf(rest.next());
+      const next = () => this.#replyOf(request, rest.next());
       return { kind: 'results', json, error, rest: { next, close: () => rest.close() } };
     } catch (error) {
       const { code, message, applied = 'no' } = errorResponseFrom(error);
       // A message can quote long names, and stays in memory until the response is sent. Unless it
       // is charged like a result, a batch of failing statements could exceed the memory budget.
       const kept = this.reserve(message.length) ? message : message.slice(0, smallResultLength);
-      return { kind: 'refused', code, message: kept.replace(outcomeClause, ''), applied };
+      const refusal = { ...refused(code, kept.replace(outcomeClause, '')), applied };
+      this.attempt?.note(request, refusal);
+      return refusal;
     }
   }
 }

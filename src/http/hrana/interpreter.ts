@@ -12,6 +12,7 @@ import { unreachable } from '#base/invariant.ts';
 import { andThen } from '#base/io/awaitable.ts';
 import { statementsMax } from '#base/limits.ts';
 import { responseSliceBytes } from '#http/limits.ts';
+import { resultLostCode } from '#http/service/writes.ts';
 import type { Value } from '#protocol/command.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
 import type { DataClient } from './data-client.ts';
@@ -390,8 +391,8 @@ export class Interpreter {
     for (const sql of script ?? withWritesJoined(statements)) {
       if (this.#client.isTurnOver) await this.#client.yieldTurn();
       for await (const output of this.#stream.execute({ sql, args: [] })) {
-        if (output instanceof Failure) return output;
-        this.#client.release(renderResult(output).length);
+        if (!(output instanceof Failure)) this.#client.release(renderResult(output).length);
+        else if (output.code !== resultLostCode) return output;
       }
     }
     return undefined;
@@ -403,19 +404,27 @@ export class Interpreter {
     const text = typeof source === 'string' ? source : this.#stream.storedSql(source);
     if (text instanceof Failure) return text;
     this.#sqlCharacters += text.length;
-    if (this.#sqlCharacters > this.#client.sqlCharactersMax) {
-      this.#tooLarge = tooMuchSql(this.#client.sqlCharactersMax);
-      return this.#tooLarge;
-    }
+    if (this.#sqlCharacters > this.#client.sqlCharactersMax)
+      return this.#refuseRest(tooMuchSql(this.#client.sqlCharactersMax));
     const known = this.#parsed.get(text);
     const statements = known ?? (yield* splitSql(text));
     this.#statementCount += statements.length;
     // Only scripts are charged. One statement for each text is in proportion to the request's body.
     const newBytes = known === undefined ? (statements.length - 1) * parsedStatementBytes : 0;
-    if (this.#statementCount > statementsMax) this.#tooLarge = tooManyStatements;
-    else if (newBytes > 0 && !this.#client.charge.keep(newBytes)) this.#tooLarge = tooManyScripts;
-    else this.#parsed.set(text, statements);
-    return this.#tooLarge ?? statements;
+    if (this.#statementCount > statementsMax) return this.#refuseRest(tooManyStatements);
+    if (newBytes > 0 && !this.#client.charge.keep(newBytes))
+      return this.#refuseRest(tooManyScripts);
+    this.#parsed.set(text, statements);
+    const { attempt } = this.#client;
+    if (attempt !== undefined) attempt.hasWrite ||= statements.some(({ kind }) => kind === 'write');
+    return statements;
+  }
+
+  /** Fails all further SQL of the request. */
+  #refuseRest(tooLarge: Failure): Failure {
+    this.#tooLarge = tooLarge;
+    this.#client.attempt?.noteRefusal(tooLarge.message);
+    return tooLarge;
   }
 
   *#parametersOf(sql: ClassifiedSql): Sliced<readonly (string | null)[]> {

@@ -17,6 +17,7 @@ import { cryptoRandom } from '#base/io/random.ts';
 import { firstStepBytesMax } from '#base/limits.ts';
 import { isDenial } from '#http/service/caller.ts';
 import { type SqlRequest, TextTable } from '#http/service/data-request.ts';
+import { resultLostCode } from '#http/service/writes.ts';
 import type { Sql, Statement, Value } from '#protocol/command.ts';
 import { type BatonClaim, firstBatonToken, holderOf, newRoutedId } from '#protocol/forward.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
@@ -388,6 +389,11 @@ export class Stream {
     return this.#state.kind === 'open' && !this.#state.transaction.readOnly;
   }
 
+  /** The ID of the transaction, if it `holdsWriter`. */
+  get writerTransactionId(): string | undefined {
+    return this.holdsWriter ? this.#transaction?.id : undefined;
+  }
+
   /** Whether statements fail because their transaction has ended, or could not begin. */
   get isAborted(): boolean {
     return this.#abortReason !== undefined;
@@ -535,10 +541,13 @@ export class Stream {
     if (results === foreignKeyViolation)
       return [emptyOutput, ...statements.map(() => emptyOutput), results];
     if (results instanceof Failure) return [results];
-    // A statement whose rows are too large to deliver has still succeeded. Stopping there would
+    // A statement whose rows cannot be delivered has still succeeded. Stopping there would
     // report a rollback of a transaction that has committed.
     const failedIndex = results.findIndex(
-      (result) => result instanceof Failure && result.code !== tooLarge.code,
+      (result) =>
+        result instanceof Failure &&
+        result.code !== tooLarge.code &&
+        result.code !== resultLostCode,
     );
     return failedIndex < 0
       ? [emptyOutput, ...results, emptyOutput]
@@ -653,7 +662,11 @@ export class Stream {
     const { rest } = chunk;
     try {
       for (;;) {
-        for (const output of chunk.outputs) yield output;
+        for (const output of chunk.outputs) {
+          if (output instanceof Failure && this.isAutocommit)
+            this.#client.attempt?.noteFailedRead(output.message);
+          yield output;
+        }
         // The next chunk continues the last result. If `#admit` has replaced that with a failure,
         // its remaining rows would be taken for the result of the next statement.
         if (chunk.rest === undefined || chunk.outputs.at(-1) instanceof Failure) return;

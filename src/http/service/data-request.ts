@@ -45,6 +45,11 @@ export interface SqlRequest extends Sql {
   readonly claim?: BatonClaim | undefined;
   /** Writes with the same key are applied once. */
   readonly idempotencyKey?: string | undefined;
+  /**
+   * Only for a libSQL `request` with a key. It fails with `mark_required` if the cluster may have
+   * forgotten a use of the key since this mark (protocol/mark.ts).
+   */
+  readonly mark?: string | undefined;
   /** Replaces `db.foreignKeys`. */
   readonly foreignKeys?: boolean | undefined;
 }

@@ -257,7 +257,10 @@ export class DataService {
       });
     }
     return andThen(authorizer.authorize(running), (sql) => {
-      const onlyReads = mayOnlyRead && sql.access === 'read' && !sql.hasPrepareError;
+      // An earlier attempt may be why a statement, such as DROP TABLE IF EXISTS, has no effect now.
+      const mayRepeatWrite = running.request.mark !== undefined;
+      const onlyReads =
+        mayOnlyRead && sql.access === 'read' && !sql.hasPrepareError && !mayRepeatWrite;
       if (request.kind === 'query' || onlyReads) return this.#readAt(level, running, sql);
       return isLeader ? write(this.#options, running, sql) : forward(backend, running, level);
     });

@@ -31,6 +31,7 @@ export const messageOf = (
     transactionId: 'baton' in request && holder === undefined ? '' : continuedId(request),
     claim: claimOf(request),
     idempotencyKey: 'idempotencyKey' in request ? (request.idempotencyKey ?? '') : '',
+    mark: 'mark' in request ? request.mark : undefined,
     foreignKeys: 'foreignKeys' in request ? request.foreignKeys : undefined,
     restrictsDrop: true,
     doubleQuotedStrings: options.doubleQuotedStrings,
@@ -91,6 +92,7 @@ const unflatten = (message: ForwardRequest): DataRequest | undefined => {
         transactionId,
         claim,
         idempotencyKey,
+        mark: message.mark,
         foreignKeys,
       };
     case 'load-step':

@@ -11,6 +11,7 @@ import type { Idempotency, WriteOrigin } from '#protocol/command.ts';
 import { encodeCommandSliced } from '#protocol/command-codec.ts';
 import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
+import { indexOfMark } from '#protocol/mark.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import type { Sliced } from '#protocol/sliced.ts';
 import type { WriteReply } from '#protocol/write-request.ts';
@@ -41,8 +42,10 @@ export const write = async (
 ): Promise<DataResult> => {
   const { request, caller } = running;
   const key = request.idempotencyKey;
+  const since =
+    request.mark === undefined ? undefined : indexOfMark(request.mark, backend.view.history);
   const idempotency =
-    key === undefined ? undefined : await inSlices(caller.user, idempotencyOf(running, key));
+    key === undefined ? undefined : await inSlices(caller.user, idempotencyOf(running, key, since));
   const encoding = commandOf(caller, sql, request, idempotency);
   const command = encoding instanceof Promise ? await encoding : encoding;
   // The writer is about to need the memory that encoding a long script has left behind.
@@ -68,7 +71,7 @@ export const write = async (
     if (error !== '' && !costs?.some(({ errors }) => errors > 0))
       recorder.recordCommitFailure(error, 'SQLITE_ERROR');
   }
-  const outcome = resultOfProposal(reply);
+  const outcome = resultOfProposal(since === undefined ? reply : withLostResults(reply, sql));
   const result = sql.unordered ? { ...outcome, warning: unorderedLimitWarning } : outcome;
   if (!sql.vacuum) return result;
   const vacuumStartedMs = running.elapsedMs;
@@ -171,6 +174,22 @@ export const timeoutsOf = (
 /** Ends the only `result_lost` which shows that no statement has failed. */
 export const resultsNotKept = 'its results were not kept';
 
+/** In libSQL's protocol, the error of a statement that succeeded in an earlier attempt. */
+export const resultLostCode = 'RESULT_LOST';
+
+const lostResult = JSON.stringify({
+  message: `The write was applied; ${resultsNotKept}`,
+  code: resultLostCode,
+});
+
+/** Gives each statement that error, in the form of db/sqlite/hrana-results.ts. */
+const withLostResults = (reply: WriteReply, { statements }: AuthorizedSql): WriteReply => {
+  if (reply.kind === 'refused' || reply.outcome.kind !== 'repeated' || !reply.outcome.lost)
+    return reply;
+  const json = Buffer.from(statements.map(() => `${lostResult}\n`).join());
+  return { ...reply, outcome: { ...reply.outcome, json, lost: false } };
+};
+
 /** @throws CodedError, SchemaChanged */
 const resultOfProposal = (reply: WriteReply): DataResult => {
   const { index, outcome } = accepted(reply);
@@ -204,7 +223,11 @@ const resultLost = (message: string): CodedError =>
  *
  * @throws CodedError `bad_request` as `encodeCommand` does
  */
-function* idempotencyOf({ request, options }: RunningSql, key: string): Sliced<Idempotency> {
+function* idempotencyOf(
+  { request, options }: RunningSql,
+  key: string,
+  since: number | undefined,
+): Sliced<Idempotency> {
   const { kind, texts, statements, transaction = false } = request;
   const render = options.render & ~renderBits.timings;
   const command = yield* encodeCommandSliced({
@@ -221,5 +244,5 @@ function* idempotencyOf({ request, options }: RunningSql, key: string): Sliced<I
     if (at > 0) yield;
     hash.update(command.subarray(at, at + hashedBytesPerStep));
   }
-  return { key, digest: hash.digest(), render };
+  return { key, digest: hash.digest(), render, since };
 }

@@ -30,6 +30,7 @@ export interface Idempotency {
   key: string;
   digest: Uint8Array;
   render: number;
+  since?: number;
 }
 
 export declare const IdempotencySchema: Schema<Idempotency>;

@@ -89,6 +89,13 @@ const descriptor = {
        }
       },
       "Idempotency": {
+       "oneofs": {
+        "_since": {
+         "oneof": [
+          "since"
+         ]
+        }
+       },
        "fields": {
         "key": {
          "type": "string",
@@ -101,6 +108,13 @@ const descriptor = {
         "render": {
          "type": "uint32",
          "id": 3
+        },
+        "since": {
+         "type": "uint64",
+         "id": 4,
+         "options": {
+          "proto3_optional": true
+         }
         }
        }
       },

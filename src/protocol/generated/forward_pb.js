@@ -26,6 +26,11 @@ const descriptor = {
          "oneof": [
           "serial"
          ]
+        },
+        "_mark": {
+         "oneof": [
+          "mark"
+         ]
         }
        },
        "fields": {
@@ -131,6 +136,13 @@ const descriptor = {
          "options": {
           "proto3_optional": true
          }
+        },
+        "mark": {
+         "type": "string",
+         "id": 23,
+         "options": {
+          "proto3_optional": true
+         }
         }
        },
        "nested": {
@@ -152,7 +164,8 @@ const descriptor = {
           "KIND_READ_BEGIN": 13,
           "KIND_RESULT_NEXT": 14,
           "KIND_RESULT_CLOSE": 15,
-          "KIND_TRANSACTION_CLAIM": 16
+          "KIND_TRANSACTION_CLAIM": 16,
+          "KIND_MARKED_REQUEST": 17
          }
         },
         "Level": {
@@ -353,6 +366,13 @@ const descriptor = {
        }
       },
       "Idempotency": {
+       "oneofs": {
+        "_since": {
+         "oneof": [
+          "since"
+         ]
+        }
+       },
        "fields": {
         "key": {
          "type": "string",
@@ -365,6 +385,13 @@ const descriptor = {
         "render": {
          "type": "uint32",
          "id": 3
+        },
+        "since": {
+         "type": "uint64",
+         "id": 4,
+         "options": {
+          "proto3_optional": true
+         }
         }
        }
       },
@@ -565,7 +592,7 @@ const descriptor = {
  }
 };
 export const ForwardRequestSchema = { descriptor, name: '.stockade.v1.ForwardRequest' };
-export const ForwardRequest_Kind = {"UNSPECIFIED":0,"EXECUTE":1,"QUERY":2,"REQUEST":3,"LOAD":4,"LOAD_STEP":5,"TRANSACTION_OPEN":6,"TRANSACTION_RUN":7,"TRANSACTION_COMMIT":8,"TRANSACTION_ROLLBACK":9,"DESCRIBE":10,"STREAM_SAVE":11,"STREAM_RESUME":12,"READ_BEGIN":13,"RESULT_NEXT":14,"RESULT_CLOSE":15,"TRANSACTION_CLAIM":16};
+export const ForwardRequest_Kind = {"UNSPECIFIED":0,"EXECUTE":1,"QUERY":2,"REQUEST":3,"LOAD":4,"LOAD_STEP":5,"TRANSACTION_OPEN":6,"TRANSACTION_RUN":7,"TRANSACTION_COMMIT":8,"TRANSACTION_ROLLBACK":9,"DESCRIBE":10,"STREAM_SAVE":11,"STREAM_RESUME":12,"READ_BEGIN":13,"RESULT_NEXT":14,"RESULT_CLOSE":15,"TRANSACTION_CLAIM":16,"MARKED_REQUEST":17};
 export const ForwardRequest_Level = {"UNSPECIFIED":0,"NONE":1,"WEAK":2,"LINEARIZABLE":3,"STRONG":4};
 export const BatonClaimSchema = { descriptor, name: '.stockade.v1.BatonClaim' };
 export const ForwardHeaderSchema = { descriptor, name: '.stockade.v1.ForwardHeader' };

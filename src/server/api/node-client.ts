@@ -123,6 +123,8 @@ export class ApiServerBackend implements Backend {
       quarantined: false,
       generation: 0,
       transactionBatons: false,
+      repeatableWrites: false,
+      history: '',
     };
   }
 

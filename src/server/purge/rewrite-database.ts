@@ -174,7 +174,7 @@ const describeRemaining = (remnants: Remnants, nowMs: number): string[] => {
   if (keys.retained > 0) {
     const expiry = formatTime(nowMs + keys.retainedForMs);
     remaining.push(
-      `the idempotency keys and short results that retries need (${keys.retained}), until a purge after ${expiry}`,
+      `the idempotency keys and results that retries need (${keys.retained}), until a purge after ${expiry}`,
     );
   }
   if (otherVirtualTables.length > 0) {

@@ -7,6 +7,7 @@ import {
   idempotencyKeysPerUserMax,
   idempotencyResultBytesPerUserMax,
   idempotencyRetentionMs,
+  repeatableResultBytesMax,
 } from '#base/limits.ts';
 import type { Writer } from '#db/writer/writer.ts';
 import type { Outcome } from '#protocol/outcome.ts';
@@ -234,4 +235,65 @@ test("DOS-40 large requests evict no key, and only their own user's results", (c
   assert.match(bob, /^entry 3: a statement failed when the request was first sent/);
   const deleted = execute(writer, ['DELETE FROM t'], { key: 'delete', user: 'bob' });
   assert.equal(textOf(deleted), 'entry 4: lost');
+});
+
+test('a key with a mark is refused once it has expired, whether or not it was evicted', (context) => {
+  const clock = new ManualClock();
+  const writer = writerIn(context, temporaryDirectory(context), { clock });
+  execute(writer, [table]);
+  const send = (key: string, since: number) => execute(writer, insert, { key, since }).kind;
+  assert.deepEqual([send('k', 1), send('k', 1)], ['results', 'repeated']);
+  clock.advance(idempotencyRetentionMs + 1);
+  assert.throws(() => send('k', 1), { code: 'mark_required' });
+  execute(writer, ['SELECT 1'], { key: 'evicts', user: 'bob' });
+  assert.throws(() => send('k', 1), { code: 'mark_required' });
+  assert.equal(send('later', 2), 'results', 'no key after this mark is gone');
+});
+
+const chargesIn = (directory: string): unknown =>
+  withDatabase(directory, (database) =>
+    database
+      .prepare('SELECT result_bytes, length(results) FROM _stockade_requests ORDER BY entry')
+      .raw()
+      .all(),
+  );
+
+test('all replicas charge a write with a mark for its results, and others as 1.5 did', (context) => {
+  const db = new Replicas(context, table);
+  db.send(['INSERT INTO t(v) VALUES (1)'], { key: 'old' });
+  db.send(['INSERT INTO t(v) VALUES (2) RETURNING hex(zeroblob(300))'], { key: 'old-long' });
+  db.send(['INSERT INTO t(v) VALUES (3)'], { key: 'new', since: 1 });
+  db.send(['INSERT INTO t(v) VALUES (4) RETURNING hex(zeroblob(300)) AS a'], {
+    key: 'long',
+    since: 1,
+  });
+  assert.deepEqual(chargesIn(db.directory), [
+    [128, 38],
+    [128, null],
+    [64 + 38, 38],
+    [64 + 650, 650],
+  ]);
+  assert.deepEqual(chargesIn(db.followerDirectory), chargesIn(db.directory));
+});
+
+test("DOS-40 a flood of long results is bounded, and drops only its own user's", (context) => {
+  const directory = temporaryDirectory(context);
+  const writer = writerIn(context, directory);
+  execute(writer, ['CREATE TABLE t AS SELECT 1 AS v']);
+  const long = [`UPDATE t SET v = 1 RETURNING hex(zeroblob(${repeatableResultBytesMax / 2})) AS a`];
+  const send = (user: string, key: string) =>
+    textOf(execute(writer, long, { user, key, since: 1 }));
+  send('ada', '0');
+  const count = Math.ceil((1.1 * idempotencyResultBytesPerUserMax) / repeatableResultBytesMax);
+  for (let key = 0; key < count; key++) send('bob', String(key));
+  const bytes = withDatabase(directory, (database) =>
+    database
+      .prepare("SELECT sum(length(results)) FROM _stockade_requests WHERE user = 'bob'")
+      .pluck()
+      .get(),
+  );
+  assert.ok(Number(bytes) <= idempotencyResultBytesPerUserMax);
+  assert.equal(send('bob', '0'), 'entry 3: lost');
+  assert.match(send('bob', String(count - 1)), /0000/);
+  assert.match(send('ada', '0'), /^entry 2: .*0000/);
 });

@@ -30,6 +30,8 @@ const push = {
   dataAgeMs: 7,
   inheritedIndex: 0,
   transactionBatons: true,
+  repeatableWrites: true,
+  history: '',
   ready: true,
   quarantined: false,
   catchingUp: false,

@@ -1,0 +1,292 @@
+// `/v3/repeatable`: a pipeline that a client may send again whenever it has no response. Each write
+// is applied once (attempt.ts). A transaction is never replayed: its COMMIT is looked up.
+//
+// It is a route of its own, because a node that runs 1.5 would ignore the headers, and write twice.
+// See "Repeating requests" in docs/reference/libsql.md.
+
+import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import * as Type from 'typebox';
+import { CodedError } from '#base/errors.ts';
+import { closedObject } from '#base/json/shapes.ts';
+import { callerOf } from '#http/plugins/auth.ts';
+import { prepareError } from '#http/plugins/errors.ts';
+import { isDenial } from '#http/service/caller.ts';
+import { inSlices } from '#http/time-slices.ts';
+import { isTransactionId } from '#protocol/command.ts';
+import { formatMark, markPattern } from '#protocol/mark.ts';
+import { atOnce } from '#protocol/sliced.ts';
+import { Attempt, Interrupted, isTransient, OutcomeUnknown } from './attempt.ts';
+import { formatBaton } from './batons.ts';
+import {
+  Failure,
+  pipelineBody,
+  requestFailure,
+  requestsFrom,
+  type StreamRequest,
+} from './messages.ts';
+import { emptyOutput, renderResult } from './results.ts';
+import {
+  batonMembers,
+  config,
+  failed,
+  pipelineResults,
+  sendFailure,
+  sendJson,
+  serve,
+} from './serve.ts';
+import { splitSql } from './sql-text.ts';
+import { ExpiredBaton, type Stream } from './stream.ts';
+
+const headers = Type.Object({
+  'idempotency-key': Type.String({
+    description: 'The same for all attempts at one request.',
+    // The number of each write is appended.
+    title: 'one header of 1 to 100 printable characters without spaces',
+    pattern: '^[!-~]{1,100}$',
+  }),
+  'stockade-mark': Type.Optional(
+    Type.String({
+      description: 'From a response that preceded the first attempt. A write needs it.',
+      title: 'the header Stockade-Mark of a response',
+      pattern: markPattern.source,
+    }),
+  ),
+  'stockade-repeat': Type.Optional(
+    Type.Enum(['1'], { description: 'An earlier attempt may have run.' }),
+  ),
+});
+
+const schema = {
+  summary: 'Runs the requests of a libSQL client so that they can be repeated.',
+  headers,
+  body: pipelineBody,
+  response: {
+    200: pipelineResults,
+    default: closedObject(
+      {
+        ...failed.properties,
+        applied: Type.Enum(['no', 'unknown'], { description: 'Concerns only this attempt.' }),
+        retry: Type.Boolean({ description: 'Whether another attempt may succeed.' }),
+      },
+      { description: 'The request failed as a whole. docs/reference/libsql.md has the codes.' },
+    ),
+  },
+};
+
+const transactionClosed = new Failure(
+  'TRANSACTION_CLOSED',
+  'Nothing of this transaction was committed; start again (its leader or a response was lost, or it has expired)',
+);
+
+/** Serves `/v3/repeatable`. Its errors are `{ message, code, error, applied, retry }`. */
+export const repeatableRoute: FastifyPluginAsyncTypebox = async (app) => {
+  app.setErrorHandler(async (error, _request, reply) => sendError(reply, error, false));
+
+  app.post('/v3/repeatable', { config, schema }, async (request, reply) => {
+    const { body, headers: sent, state } = request;
+    const requests = await inSlices(state.user, requestsFrom(body.requests));
+    const baton = typeof body.baton === 'string' ? continuationFrom(body.baton) : undefined;
+    const isRepeat = sent['stockade-repeat'] !== undefined;
+    const attempt = new Attempt({
+      key: sent['idempotency-key'],
+      mark: sent['stockade-mark'],
+      isRepeat,
+      hasBaton: baton !== undefined,
+      closes: closesStream(requests),
+    });
+    try {
+      checkCluster(request, baton !== undefined);
+      if (baton === undefined) return await run(reply, attempt, requests, null);
+      return await (isRepeat ? repeatWithBaton : continueStream)(reply, attempt, requests, baton);
+    } catch (error) {
+      addMark(reply);
+      return sendError(reply, attempt.stoppedBy ?? error, attempt.mayBeApplied);
+    }
+  });
+};
+
+/** @throws CodedError `not_ready`, or `not_found` as from a node that lacks the route */
+const checkCluster = ({ server }: FastifyRequest, hasBaton: boolean): void => {
+  const { history, repeatableWrites } = server.services.backend.view;
+  if (history === '') throw new CodedError('not_ready', 'This node has no log yet; try again');
+  // Every release can continue a transaction, and look it up.
+  if (repeatableWrites || hasBaton) return;
+  const hint = 'Use /v3/pipeline, without repeats, until all members are upgraded.';
+  throw new CodedError('not_found', 'A member runs a release without this route', { hint });
+};
+
+const addMark = (reply: FastifyReply): void => {
+  const { history, commitIndex } = reply.server.services.backend.view;
+  if (history !== '') reply.header('stockade-mark', formatMark(history, commitIndex));
+};
+
+/** @param mayBeApplied whether the attempt may have written before it failed */
+const sendError = (reply: FastifyReply, error: unknown, mayBeApplied: boolean): FastifyReply => {
+  if (error instanceof OutcomeUnknown) {
+    const failure = new Failure('OUTCOME_UNKNOWN', error.message);
+    return sendFailure(reply.code(500), failure, { applied: 'unknown', retry: false });
+  }
+  if (error instanceof ExpiredBaton && !mayBeApplied)
+    return sendFailure(reply.code(409), transactionClosed, { applied: 'no', retry: false });
+  const response = prepareError(reply, error);
+  const isUnknown = mayBeApplied || response.applied !== 'no';
+  return sendFailure(reply, requestFailure(response), {
+    applied: isUnknown ? 'unknown' : 'no',
+    retry: isUnknown || error instanceof Interrupted || isTransient(response.code),
+  });
+};
+
+/** Runs the pipeline. @throws what stopped the attempt; as `serve` */
+const run = (
+  reply: FastifyReply,
+  attempt: Attempt,
+  requests: readonly StreamRequest[],
+  baton: string | null,
+): Promise<void> => {
+  const mayBeExpired = baton !== null && endingOf(requests) === 'rollback';
+  return serve(reply, { baton, mayBeExpired, attempt }, async function* (interpreter, stream) {
+    const tail = async () => batonMembers(await suspend(reply, stream));
+    for await (const piece of interpreter.runPipeline(requests, tail)) {
+      if (attempt.stoppedBy !== undefined) {
+        // The status of a large response has been sent, so only a broken connection can tell.
+        if (reply.sent) reply.raw.destroy();
+        throw attempt.stoppedBy;
+      }
+      if (!reply.sent) addMark(reply);
+      yield piece;
+    }
+  });
+};
+
+/**
+ * A baton of this route: `r~HISTORY~TRANSACTION~BATON`. A lookup needs the first two, even if the
+ * stream's state was too large for its own baton, and was lost with the leader.
+ */
+interface Continuation {
+  readonly history: string;
+  /** Undefined unless the stream holds the writer. */
+  readonly transactionId: string | undefined;
+  /** See batons.ts. */
+  readonly streamBaton: string;
+}
+
+const suspend = async (reply: FastifyReply, stream: Stream): Promise<string | null> => {
+  const baton = await stream.suspend();
+  const { history } = reply.server.services.backend.view;
+  return baton && `r~${history}~${stream.writerTransactionId ?? ''}~${formatBaton(baton)}`;
+};
+
+/** @throws CodedError `bad_request`, because nothing is known about the stream of another baton */
+const continuationFrom = (baton: string): Continuation => {
+  const [prefix, history = '', id = '', streamBaton] = baton.split('~', 4);
+  if (prefix === 'r' && streamBaton !== undefined && (id === '' || isTransactionId(id)))
+    return { history, transactionId: id || undefined, streamBaton };
+  const hint = 'Continue a stream on the route on which it began.';
+  throw new CodedError('bad_request', 'The baton is not from this route', { hint });
+};
+
+const closesStream = (requests: readonly StreamRequest[]): boolean =>
+  requests.some(({ type }) => type === 'close');
+
+/** Longer than any way to write COMMIT or ROLLBACK without a comment. */
+const endingCharactersMax = 64;
+
+/** How a pipeline ends its transaction, if it closes its stream and does nothing else. */
+const endingOf = (requests: readonly StreamRequest[]): 'commit' | 'rollback' | undefined => {
+  const [first, ...others] = requests.filter(
+    ({ type }) => type !== 'close_sql' && type !== 'get_autocommit',
+  );
+  if (first?.type === 'close' && others.length === 0) return 'rollback';
+  if (first?.type !== 'execute' || others.length !== 1 || others[0]?.type !== 'close')
+    return undefined;
+  const text = first.statement.sql;
+  if (typeof text !== 'string' || text.length > endingCharactersMax) return undefined;
+  const [sql, ...further] = atOnce(splitSql(text));
+  const kind = further.length === 0 ? sql?.kind : undefined;
+  return kind === 'commit' || kind === 'rollback' ? kind : undefined;
+};
+
+/** Serves the first attempt at a request with a baton. */
+const continueStream = async (
+  reply: FastifyReply,
+  attempt: Attempt,
+  requests: readonly StreamRequest[],
+  baton: Continuation,
+): Promise<void> => {
+  try {
+    return await run(reply, attempt, requests, baton.streamBaton);
+  } catch (error) {
+    if (!(error instanceof ExpiredBaton) || attempt.mayBeApplied) throw error;
+    // A proxy may have sent the request twice, so it counts as a repeat. But a used baton must not
+    // commit, which a lookup would do while the transaction is open.
+    if (endingOf(requests) === 'commit') await rollBack(reply.request, baton);
+    return repeatWithBaton(reply, attempt, requests, baton);
+  }
+};
+
+/** Serves a repeat of a request with a baton. It needs no state of the stream, and runs no SQL. */
+const repeatWithBaton = async (
+  reply: FastifyReply,
+  attempt: Attempt,
+  requests: readonly StreamRequest[],
+  baton: Continuation,
+): Promise<void> => {
+  const ending = endingOf(requests);
+  if (ending === 'commit') await commitOrLookUp(reply.request, attempt, baton);
+  else abandon(reply.request, baton);
+  if (!closesStream(requests)) throw new ExpiredBaton();
+  if (ending === undefined) throw new OutcomeUnknown('its COMMIT was not sent by itself');
+  const results = requests.map(({ type }) => {
+    const fields = type === 'execute' ? `,"result":${renderResult(emptyOutput)}` : '';
+    const mode = type === 'get_autocommit' ? ',"is_autocommit":true' : '';
+    return `{"type":"ok","response":{"type":"${type}"${fields}${mode}}}`;
+  });
+  addMark(reply);
+  return sendJson(reply, `{"results":[${results.join()}],${batonMembers(null)}}`);
+};
+
+/**
+ * Resolves if the transaction is committed, by an earlier attempt or by this one.
+ *
+ * @throws ExpiredBaton if it never will be; OutcomeUnknown; Interrupted
+ */
+const commitOrLookUp = async (
+  request: FastifyRequest,
+  attempt: Attempt,
+  { history, transactionId }: Continuation,
+): Promise<void> => {
+  if (transactionId === undefined) throw new ExpiredBaton();
+  const { data, backend } = request.server.services;
+  try {
+    await data.run(callerOf(request), { kind: 'transaction-commit', transactionId });
+  } catch (error) {
+    if (!(error instanceof CodedError)) throw error;
+    const { code, message, details } = error;
+    if (isDenial(code)) throw new OutcomeUnknown(message);
+    if (code !== 'transaction_ended') {
+      attempt.mayBeApplied = true;
+      throw new Interrupted(code, message);
+    }
+    if ((details.applied ?? 'no') !== 'no') throw new OutcomeUnknown(message);
+    if (history !== backend.view.history)
+      throw new OutcomeUnknown('the cluster was rebuilt or recovered since the transaction began');
+    throw new ExpiredBaton();
+  }
+};
+
+/** Resolves when the transaction is not open. @throws CodedError */
+const rollBack = async (request: FastifyRequest, { transactionId }: Continuation) => {
+  if (transactionId === undefined) return;
+  const { data } = request.server.services;
+  try {
+    await data.run(callerOf(request), { kind: 'transaction-rollback', transactionId });
+  } catch (error) {
+    if (!(error instanceof CodedError) || error.code !== 'transaction_ended') throw error;
+  }
+};
+
+/** Frees the writer without waiting. If that fails, the transaction ends when its time is up. */
+const abandon = (request: FastifyRequest, baton: Continuation): void => {
+  rollBack(request, baton).catch(() => undefined);
+};

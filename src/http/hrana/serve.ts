@@ -1,0 +1,148 @@
+// What the HTTP routes of Hrana share: running a request on its stream, and sending the response.
+
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { FastifyReply } from 'fastify';
+import * as Type from 'typebox';
+import { closedObject, nullable } from '#base/json/shapes.ts';
+import { firstChunkBytes } from '#base/limits.ts';
+import { sendStream } from '#http/plugins/responses.ts';
+import type { Attempt } from './attempt.ts';
+import { type Baton, parseBaton } from './batons.ts';
+import { DataClient, type Defaults } from './data-client.ts';
+import { Interpreter } from './interpreter.ts';
+import { Failure } from './messages.ts';
+import { ExpiredBaton, Stream } from './stream.ts';
+
+/** Writes and transactions need further permissions, which the data service checks in each call. */
+export const config = { permissions: ['query'], mutates: true, hrana: true } as const;
+
+export const failed = closedObject(
+  { message: Type.String(), code: Type.String(), error: Type.String() },
+  { description: 'The request failed as a whole. docs/reference/libsql.md has the codes.' },
+);
+
+export const pipelineResults = closedObject(
+  { baton: nullable(Type.String()), base_url: Type.Null(), results: Type.Array(Type.Object({})) },
+  { description: "One result for each request, as in Hrana's specification." },
+);
+
+export const streamExpired = new Failure(
+  'STREAM_EXPIRED',
+  "The stream has expired: its baton is unknown, already used or another user's, or the leader has changed. Nothing of this request ran; open a new stream",
+);
+
+/** `base_url` would send the stream's next request to one node, past the client's load balancer. */
+export const batonMembers = (baton: string | null): string =>
+  `"baton":${JSON.stringify(baton)},"base_url":null`;
+
+/** How a request gets its stream. */
+interface Opening {
+  /** Null opens a new stream. */
+  readonly baton: string | null;
+  /** The request only rolls back, which must succeed on any baton. See `isFinalRollback`. */
+  readonly mayBeExpired: boolean;
+  readonly defaults?: Defaults;
+  readonly attempt?: Attempt;
+}
+
+/** Runs a request on its stream. `run` yields the body, and suspends the stream. */
+export const serve = async (
+  reply: FastifyReply,
+  { baton, mayBeExpired, defaults, attempt }: Opening,
+  run: (interpreter: Interpreter, stream: Stream) => AsyncGenerator<string>,
+): Promise<void> => {
+  const client = new DataClient(reply.request, defaults);
+  client.attempt = attempt;
+  let stream: Stream;
+  if (baton === null) stream = Stream.create(client);
+  else if (mayBeExpired) stream = await resumeForRollback(client, parseBaton(baton));
+  else stream = await Stream.resume(client, parseBaton(baton));
+  let isComplete = false;
+  try {
+    const pieces = run(new Interpreter(stream, client), stream);
+    isComplete = await sendPieces(reply, client, stream, pieces);
+    return reply;
+  } finally {
+    // The client cannot continue this stream, whose transaction would block writes until it
+    // expires.
+    if (!isComplete) await stream.close();
+  }
+};
+
+/** Like `Stream.resume`, but an expired baton gives a stream on which ROLLBACK succeeds. */
+const resumeForRollback = async (client: DataClient, baton: Baton): Promise<Stream> => {
+  try {
+    const stream = await Stream.resume(client, baton);
+    await stream.checkBaton();
+    return stream;
+  } catch (error) {
+    if (error instanceof ExpiredBaton) return Stream.expired(client, streamExpired);
+    throw error;
+  }
+};
+
+/** Sends a small body at once, and streams a large one. Returns whether all of it was generated. */
+const sendPieces = async (
+  reply: FastifyReply,
+  client: DataClient,
+  stream: Stream,
+  pieces: AsyncGenerator<string>,
+): Promise<boolean> => {
+  const head: string[] = [];
+  if (await collectHead(pieces, head)) {
+    sendJson(reply, head.join(''));
+    return true;
+  }
+  // An expired baton needs status 400, and the status cannot change once streaming has begun.
+  await stream.checkBaton();
+  let isComplete = false;
+  const handOver = async (text: string): Promise<Buffer> => {
+    if (text.length > firstChunkBytes) {
+      // Building this text has blocked the event loop, and encoding it will again. Requests that
+      // arrived meanwhile go first. They take two turns of the loop to be read and handled.
+      await nextTurn();
+      await client.yieldTurn();
+    }
+    client.release(text.length);
+    return Buffer.from(text);
+  };
+  async function* chunks(): AsyncGenerator<Buffer> {
+    // The last piece may be a row of megabytes, which joining would copy once more. The pieces are
+    // removed from `head`, which would otherwise keep them in memory for the whole response.
+    yield handOver(head.splice(0, head.length - 1).join(''));
+    yield handOver(head.pop() ?? '');
+    for await (const piece of pieces) yield handOver(piece);
+    isComplete = true;
+  }
+  reply.type('application/json');
+  await sendStream(reply, { bytes: undefined, chunks: chunks(), release: () => undefined });
+  // If the client left early, a read is still suspended, and would keep its reader's snapshot.
+  await pieces.return(undefined);
+  return isComplete;
+};
+
+/** Moves pieces to `head` until it is large. Returns whether they have ended. */
+const collectHead = async (pieces: AsyncGenerator<string>, head: string[]): Promise<boolean> => {
+  for (let length = 0; length <= firstChunkBytes; ) {
+    const piece = await pieces.next();
+    if (piece.done === true) return true;
+    head.push(piece.value);
+    length += piece.value.length;
+  }
+  return false;
+};
+
+/** The Go client shows only `error`, and the others read `message` and `code`. */
+export const sendFailure = (
+  reply: FastifyReply,
+  { message, code }: Failure,
+  fields?: object,
+): FastifyReply =>
+  sendJson(reply, JSON.stringify({ message, code, error: `${code}: ${message}`, ...fields }));
+
+/**
+ * Sends a Buffer, because fastify adds a charset to the media type of a string. `@libsql/client`
+ * would then not recognize the type, and ignore the body of an error.
+ */
+export const sendJson = (reply: FastifyReply, json: string): FastifyReply =>
+  reply.type('application/json').send(Buffer.from(json));

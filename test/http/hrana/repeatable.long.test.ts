@@ -1,0 +1,316 @@
+// Whatever becomes of an attempt at /v3/repeatable, a repeat neither doubles nor misreports it.
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import Database from 'better-sqlite3';
+import { idempotencyKeysPerUserMax, repeatableResultBytesMax } from '#base/limits.ts';
+import { refused } from '#protocol/write-request.ts';
+import { openTestApiServer, type TestApiServer, testUsers } from '../test-api-server.ts';
+import { batch, execute, HranaClient } from './client.ts';
+import {
+  Call,
+  fetchMark,
+  markRequired,
+  outcomeUnknown,
+  type Post,
+  transactionClosed,
+} from './repeatable-client.ts';
+
+const insert = 'INSERT INTO t(v) VALUES (hex(randomblob(300))) RETURNING *';
+const sequence = (sql: string) => ({ type: 'sequence', sql });
+const lost = { ...refused('unreachable', 'lost'), applied: 'unknown' } as const;
+const otherHistory = 'fedcba9876543210';
+
+const postTo =
+  (server: TestApiServer, user = 'admin'): Post =>
+  (body, headers) =>
+    server.send('POST', '/v3/repeatable', { user, body, headers });
+
+const open = async (context: TestContext) => {
+  const leader = await openTestApiServer(context);
+  const follower = await openTestApiServer(context);
+  follower.backend.viewOverrides = { role: 'follower' };
+  follower.backend.leaderApiServer = leader.apiServer.serveForwarded;
+  const db = new HranaClient([leader]);
+  await db.run('CREATE TABLE t(id INTEGER PRIMARY KEY, v)');
+  const [atLeader, atFollower] = [postTo(leader), postTo(follower)];
+  const mark = await fetchMark(atLeader);
+  const count = async () => Number(await db.value('SELECT count(*) FROM t'));
+  /** Returns the baton of a transaction that has inserted a row. */
+  const begin = async (...before: readonly object[]) => {
+    const requests = [...before, execute('BEGIN'), execute(insert)];
+    const { codes, baton } = await new Call(requests, { staysOpen: true }).first(atFollower);
+    assert.match(codes, /^ok( ok)+$/);
+    return baton;
+  };
+  /** Makes the user's next key evict its oldest, and sends that many. */
+  const evictKeys = async (keyCount: number) => {
+    const database = new Database(join(leader.backend.directory, 'db/00000001/state.sqlite'));
+    database.exec(`UPDATE _stockade_request_totals SET requests = ${idempotencyKeysPerUserMax}`);
+    database.close();
+    for (let left = keyCount; left > 0; left--) {
+      const filler = new Call([execute('DELETE FROM t WHERE 0')], {
+        mark: await fetchMark(atLeader),
+      });
+      assert.equal((await filler.first(atLeader)).codes, 'ok ok');
+    }
+  };
+  return { leader, db, atLeader, atFollower, mark, count, begin, evictKeys };
+};
+
+test('every kind of write is applied once, and a repeat at another node gets its results', async (context) => {
+  const { db, atLeader, atFollower, mark, count } = await open(context);
+  const keysOff = execute('PRAGMA foreign_keys=OFF');
+  const pipelines = [
+    [1, execute(insert)],
+    [2, execute(insert), execute(insert)],
+    [2, batch([insert, 'SELECT count(*) FROM t', insert])],
+    [2000, batch(Array(2000).fill('INSERT INTO t(v) VALUES (1)'))],
+    [1, keysOff, execute('PRAGMA recursive_triggers=ON'), batch([insert])],
+    [2, sequence(`BEGIN; ${insert}; ${insert}; COMMIT`)],
+    [2, sequence(`${insert}; PRAGMA foreign_keys=OFF; ${insert}`)],
+    [0, execute('CREATE TABLE other(a)')],
+    [0, execute('ALTER TABLE other RENAME a TO b')],
+    [0, batch(['SELECT count(*) FROM sqlite_schema', 'DROP TABLE IF EXISTS other'])],
+  ] as const;
+  for (const [rows, ...requests] of pipelines) {
+    const before = await count();
+    const call = new Call(requests, { mark });
+    const { codes, results } = await call.first(atFollower);
+    assert.match(codes, /^ok( ok)+$/);
+    assert.deepEqual((await call.repeat(atLeader)).results, results);
+    assert.deepEqual((await call.repeat(atFollower)).results, results);
+    assert.equal(await count(), before + rows);
+  }
+
+  const failing = new Call([execute('INSERT INTO t(id) VALUES (1)')], { mark });
+  assert.equal((await failing.first(atLeader)).codes, 'SQLITE_CONSTRAINT ok');
+  await db.run('DELETE FROM t');
+  assert.equal((await failing.repeat(atLeader)).codes, 'SQLITE_CONSTRAINT ok');
+  assert.equal(await count(), 0);
+});
+
+test("one user never gets another's result", async (context) => {
+  const { leader, atLeader, mark, count, begin } = await open(context);
+  const call = new Call([execute(insert)], { mark });
+  const { results } = await call.first(atLeader);
+  const other = await call.repeat(postTo(leader, 'reader-writer'));
+  assert.equal(other.codes, 'ok ok');
+  assert.notDeepEqual(other.results, results);
+
+  const users = [...testUsers, { ...testUsers[0], username: 'second' }];
+  leader.writeAuthFile(JSON.stringify(users));
+  leader.auth.reload();
+  const commit = new Call([execute('COMMIT')], { baton: await begin() });
+  assert.equal((await commit.first(atLeader)).codes, 'ok ok');
+  assert.equal((await commit.repeat(postTo(leader, 'second'))).codes, transactionClosed);
+  assert.equal(await count(), 3);
+});
+
+test('a result that is too long to keep is reported as applied', async (context) => {
+  const { atLeader, atFollower, mark, count } = await open(context);
+  const long = `INSERT INTO t(v) VALUES (hex(randomblob(${repeatableResultBytesMax}))) RETURNING v`;
+  for (const [request, expected] of [
+    [execute(long), 'RESULT_LOST ok'],
+    [batch([long]), 'RESULT_LOST ok'],
+    [sequence(long), 'ok ok'],
+  ] as const) {
+    const call = new Call([request], { mark });
+    assert.equal((await call.first(atLeader)).codes, 'ok ok');
+    const { codes, results } = await call.repeat(atFollower);
+    assert.equal(codes, expected);
+    // The steps of a batch: COMMIT has a result, and ROLLBACK has none.
+    const [, , commit = {}, rollback = null] = results[0]?.response?.result?.step_results ?? [];
+    assert.ok(commit !== null && rollback === null);
+  }
+  assert.equal(await count(), 3);
+});
+
+test('without a mark, nothing that could commit runs, and the response brings one', async (context) => {
+  const { atLeader, mark, count } = await open(context);
+  assert.equal((await new Call([execute('SELECT 1')]).first(atLeader)).codes, 'ok ok');
+  for (const requests of [
+    [execute(insert)],
+    ['BEGIN', insert, 'COMMIT'].map((sql) => execute(sql)),
+  ]) {
+    const answer = await new Call(requests).first(atLeader);
+    assert.deepEqual([answer.codes, answer.mark], [markRequired, mark]);
+  }
+  assert.equal(await count(), 0);
+});
+
+test('after an eviction, neither a repeat nor a first attempt that hung runs again', async (context) => {
+  const { atLeader, atFollower, mark, count, begin, evictKeys } = await open(context);
+  const call = new Call([execute(insert)], { mark });
+  await call.first(atLeader);
+  const commit = new Call([execute('COMMIT')], { baton: await begin() });
+  await commit.first(atLeader);
+  await evictKeys(2);
+  assert.equal((await call.repeat(atFollower)).codes, outcomeUnknown);
+  assert.equal((await call.first(atFollower)).codes, markRequired);
+  assert.equal((await commit.repeat(atFollower)).codes, outcomeUnknown);
+  assert.equal((await new Call([execute('SELECT 1')], { mark }).repeat(atLeader)).codes, 'ok ok');
+  assert.equal(await count(), 2);
+});
+
+test('a mark or baton of another history, or beyond the log, proves nothing', async (context) => {
+  const { leader, atLeader, mark, count, begin } = await open(context);
+  const future = new Call([execute(insert)], { mark: `${mark}zz` });
+  assert.equal((await future.repeat(atLeader)).codes, outcomeUnknown);
+  const baton = await begin();
+  await new Call([], { baton }).first(atLeader);
+  leader.backend.forgetTransactions();
+  leader.backend.viewOverrides = { history: otherHistory };
+  const call = new Call([execute(insert)], { mark });
+  assert.equal((await call.first(atLeader)).codes, markRequired);
+  assert.equal((await call.repeat(atLeader)).codes, outcomeUnknown);
+  const commit = new Call([execute('COMMIT')], { baton });
+  assert.equal((await commit.repeat(atLeader)).codes, outcomeUnknown);
+  assert.equal(await count(), 0);
+});
+
+test('a failure that another attempt may not meet fails the pipeline, and stops it', async (context) => {
+  const { leader, atLeader, atFollower, mark, count } = await open(context);
+  const twoWrites = new Call([execute(insert), execute(insert)], { mark });
+  leader.backend.refuseProposals = refused('queue_full', 'full');
+  assert.equal((await twoWrites.first(atFollower)).codes, 'QUEUE_FULL no retry');
+  leader.backend.refuseProposals = undefined;
+  leader.backend.lostOutcomes.push(lost);
+  assert.equal((await twoWrites.first(atFollower)).codes, 'UNREACHABLE unknown retry');
+  assert.equal(await count(), 1);
+
+  const { propose } = leader.backend;
+  leader.backend.propose = (proposal) => {
+    leader.backend.propose = propose;
+    const reply = propose(proposal);
+    leader.backend.refuseProposals = refused('queue_full', 'full');
+    return reply;
+  };
+  assert.equal((await twoWrites.repeat(atLeader)).codes, 'QUEUE_FULL unknown retry');
+  leader.backend.refuseProposals = undefined;
+  assert.equal((await twoWrites.repeat(atLeader)).codes, 'ok ok ok');
+  assert.equal(await count(), 2);
+
+  leader.backend.refusal = refused('not_ready', 'starting');
+  for (const sql of ['SELECT 1', 'BEGIN', 'BEGIN TRANSACTION READONLY']) {
+    const call = new Call([execute(sql)], { staysOpen: true });
+    assert.equal((await call.first(atFollower)).codes, 'NOT_READY no retry', sql);
+  }
+});
+
+test('a large result that is lost midway breaks the connection, without a fault', async (context) => {
+  const { leader, atLeader } = await open(context);
+  leader.backend.readMore = async () => refused('transaction_ended', 'the snapshot has ended');
+  const rows = 'SELECT zeroblob(1000) FROM json_each(?)';
+  const args = [{ type: 'text', value: JSON.stringify(Array(5000).fill(0)) }];
+  await assert.rejects(new Call([execute(rows, { args })]).first(atLeader), { code: 'ECONNRESET' });
+  assert.deepEqual(leader.faults, []);
+});
+
+test('a repeat that is refused, or that fails before its write, is not reported as unapplied', async (context) => {
+  const { leader, atLeader, mark } = await open(context);
+  const asUser = postTo(leader, 'reader-writer');
+  const calls = [[execute(insert)], [sequence(`PRAGMA foreign_keys=OFF; ${insert}`)]].map(
+    (requests) => new Call(requests, { mark }),
+  );
+  for (const call of calls) assert.equal((await call.first(asUser)).codes, 'ok ok');
+  const tables = { read: ['other'], write: ['other'] };
+  const users = testUsers.map((user) =>
+    user.username === 'reader-writer' ? { ...user, tables } : user,
+  );
+  leader.writeAuthFile(JSON.stringify(users));
+  leader.auth.reload();
+  for (const call of calls) {
+    assert.equal((await call.repeat(asUser)).codes, outcomeUnknown);
+    assert.equal((await call.first(asUser)).codes, 'SQLITE_AUTH ok');
+    assert.equal((await call.repeat(postTo(leader, 'removed'))).codes, 'UNAUTHORIZED no final');
+  }
+
+  const script = new Call([sequence('SELECT * FROM t; DROP TABLE t')], { mark });
+  assert.equal((await script.first(atLeader)).codes, 'ok ok');
+  assert.equal((await script.repeat(atLeader)).codes, outcomeUnknown);
+  const read = new Call([execute('SELECT * FROM t')], { mark });
+  assert.equal((await read.repeat(atLeader)).codes, 'SQLITE_ERROR ok');
+});
+
+test('a repeated COMMIT reports its outcome, also if the state was too large for a baton', async (context) => {
+  const { leader, atLeader, atFollower, count, begin } = await open(context);
+  for (const stored of [[], [{ type: 'store_sql', sql_id: 1, sql: ' '.repeat(9000) }]]) {
+    const before = await count();
+    const commitOf = async () => new Call([execute('COMMIT')], { baton: await begin(...stored) });
+
+    const answerLost = await commitOf();
+    const { transact } = leader.backend;
+    leader.backend.transact = async (step) => {
+      const reply = await transact(step);
+      return step.kind === 'commit' ? lost : reply;
+    };
+    assert.equal((await answerLost.first(atFollower)).codes, 'UNREACHABLE unknown retry');
+    leader.backend.transact = transact;
+    assert.equal((await answerLost.repeat(atLeader)).codes, 'ok ok');
+    assert.equal((await answerLost.first(atLeader)).codes, 'ok ok', "a proxy's duplicate");
+    leader.backend.forgetTransactions();
+    assert.equal((await answerLost.repeat(atFollower)).codes, 'ok ok');
+
+    const neverArrived = await commitOf();
+    assert.equal((await neverArrived.repeat(atFollower)).codes, 'ok ok');
+
+    const baton = await begin(...stored);
+    await new Call([execute('ROLLBACK')], { baton }).first(atLeader);
+    leader.backend.forgetTransactions();
+    const rolledBack = new Call([execute('COMMIT')], { baton });
+    assert.equal((await rolledBack.first(atFollower)).codes, transactionClosed);
+    assert.equal((await rolledBack.repeat(atFollower)).codes, transactionClosed);
+    const rollback = new Call([execute('ROLLBACK')], { baton });
+    assert.equal((await rollback.first(atFollower)).codes, 'ok ok');
+    assert.equal((await rollback.repeat(atFollower)).codes, 'ok ok');
+    assert.equal(await count(), before + 2);
+  }
+});
+
+test('a step can commit nothing, so its repeat truly says that nothing was committed', async (context) => {
+  const { db, atLeader, atFollower, mark, count, begin } = await open(context);
+  for (const [requests, expected] of [
+    [[execute(insert)], 'ok'],
+    [[execute('COMMIT')], 'SQLITE_AUTH'],
+    [[sequence(`${insert}; COMMIT`)], 'SQLITE_AUTH'],
+    [[execute('ROLLBACK'), execute(insert)], 'ok TRANSACTION_CLOSED'],
+  ] as const) {
+    const baton = await begin();
+    const step = new Call(requests, { mark, baton, staysOpen: true });
+    assert.equal((await step.first(atFollower)).codes, expected);
+    assert.equal((await step.repeat(atLeader)).codes, transactionClosed);
+    // It has to wait for the writer, which the repeat has freed.
+    assert.equal(await db.run('DELETE FROM t WHERE 0'), 'ok');
+  }
+
+  const baton = await begin();
+  await new Call([execute(insert)], { baton, staysOpen: true }).first(atLeader);
+  const withUsedBaton = new Call([execute('COMMIT')], { baton });
+  assert.equal((await withUsedBaton.first(atLeader)).codes, transactionClosed);
+  assert.equal(await count(), 0);
+});
+
+test('a transaction that can be neither keyed nor looked up is not repeated', async (context) => {
+  const { atLeader, mark, count, begin } = await open(context);
+  const whole = new Call([batch(['SAVEPOINT s', insert])], { mark });
+  assert.equal((await whole.first(atLeader)).codes, 'ok ok');
+  assert.equal((await whole.repeat(atLeader)).codes, outcomeUnknown);
+  const withStep = new Call([execute(insert), execute('COMMIT')], { baton: await begin() });
+  assert.equal((await withStep.first(atLeader)).codes, 'ok ok ok');
+  assert.equal((await withStep.repeat(atLeader)).codes, outcomeUnknown);
+  assert.equal((await withStep.first(atLeader)).codes, outcomeUnknown, "a proxy's duplicate");
+  assert.equal(await count(), 3);
+});
+
+test('beside an older member only open transactions go on, and a foreign baton is refused', async (context) => {
+  const { leader, atLeader, mark, count, begin } = await open(context);
+  const baton = await begin();
+  leader.backend.viewOverrides = { repeatableWrites: false };
+  const call = new Call([execute(insert)], { mark });
+  assert.equal((await call.first(atLeader)).codes, 'NOT_FOUND no final');
+  assert.equal((await new Call([execute('COMMIT')], { baton }).first(atLeader)).codes, 'ok ok');
+  const foreign = new Call([execute(insert)], { mark, baton: 'initial' });
+  assert.equal((await foreign.first(atLeader)).codes, 'BAD_REQUEST no final');
+  assert.equal(await count(), 1);
+});

@@ -16,7 +16,7 @@ const filesIn = (directory: string): readonly string[] =>
 
 const files = [
   ...readdirSync(root).filter((name) => name.endsWith('.md')),
-  ...['.ci', 'certs-tool', 'config', 'docs', 'src', 'test', 'tools'].flatMap(filesIn),
+  ...['.ci', 'certs-tool', 'clients', 'config', 'docs', 'src', 'test', 'tools'].flatMap(filesIn),
 ];
 
 const proseOf = (page: string): string => read(page).replace(/^```[\s\S]*?^```/gm, '');

@@ -120,6 +120,7 @@ test('src/README.md and the architecture page list the parts in the order of the
 
 test('test has a directory for each part, and otherwise only those that span the parts', () => {
   const spanning = [
+    'clients',
     'conformance',
     'data',
     'docs',
@@ -247,6 +248,17 @@ test('a cycle through type and dynamic imports is reported, a shared import is n
     { path: 'src/shared.ts', text: "import 'node:fs';" },
   ]);
   assert.deepEqual(cycles, ['src/a.ts -> src/b.ts -> certs-tool/c.ts -> src/a.ts']);
+});
+
+test('the JavaScript client imports only Node.js and its own files, without a cycle', () => {
+  const client = sourceFiles(['clients/javascript/src']);
+  const modules = client.flatMap(({ text }) => importsOf(text).map(({ module }) => module));
+  assert.ok(modules.includes('node:https'));
+  assert.deepEqual(
+    modules.filter((module) => !/^(?:node:.+|\.\/[\w-]+\.ts)$/.test(module)),
+    [],
+  );
+  assert.deepEqual(findCycles(client), []);
 });
 
 test('imports are found in every form, and none in strings, comments or patterns', () => {

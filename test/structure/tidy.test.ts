@@ -7,7 +7,7 @@ import { codeOf, type SourceFile, sourceFiles } from './source-text.ts';
 const columnsMax = 100;
 
 const productFiles = sourceFiles(['src', 'certs-tool']);
-const allFiles = sourceFiles(['src', 'certs-tool', 'test', 'tools']);
+const allFiles = sourceFiles(['src', 'certs-tool', 'clients', 'test', 'tools']);
 
 /** Returns `path:line` for every line that violates a rule. */
 const findViolations = (

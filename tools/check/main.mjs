@@ -22,6 +22,11 @@ const steps = [
     command: bin('tsc'),
     options: ['--project', join(root, 'src', 'console')],
   },
+  {
+    name: 'types of the client, for Node.js 20',
+    command: bin('tsc'),
+    options: ['--project', join(root, 'clients', 'javascript'), '--noEmit'],
+  },
   { name: 'lint with types', command: bin('oxlint'), options: ['--type-aware', '--deny-warnings'] },
   { name: 'dead code', command: bin('knip'), options: ['--no-progress'] },
   { name: 'tests', command: process.execPath, options: [join(root, 'tools/test-runner/main.mjs')] },

@@ -4,6 +4,7 @@ import { type GeneratedFile, replaceIn } from './generated-file.ts';
 
 const places: Readonly<Record<string, RegExp>> = {
   'package-lock.json': /(?<="name": "stockadedb",\s+"version": ")[^"]+/g,
+  'clients/javascript/package.json': /(?<="version": ")[^"]+/,
   'src/base/version.ts': /(?<=const version = ')[^']+/,
   'config/helm/stockade/Chart.yaml': /(?<=^(?:version|appVersion): ).+/gm,
   'docs/guides/deployment.md': /(?<=stockade-)\d+\.\d+\.\d+/g,

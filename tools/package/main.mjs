@@ -1,19 +1,21 @@
-// Builds what a release consists of: the npm package for developers, and archives for servers.
+// Builds what a release consists of: the JavaScript client, the npm package for developers, and
+// archives for servers.
 //
-//   npm run package                     writes build/stockadedb-VERSION.tgz and build/archives
-//   npm run package -- --only npm       one of npm, x64 and arm64; may be repeated
+//   npm run package                     writes two .tgz files to build, and build/archives
+//   npm run package -- --only npm       one of client, npm, x64 and arm64; may be repeated
 //   npm run package -- --output DIR     writes to DIR instead of build
 import { cpSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { root } from '../launcher/find-node.mjs';
 import { fail } from '../launcher/platform.mjs';
+import { packClient } from './client-package.mjs';
 import { buildCommonFiles } from './common-files.mjs';
 import { packNpmPackage } from './npm-package.mjs';
 import { packServerArchive } from './server-archive.mjs';
 
-/** @type {('npm' | 'x64' | 'arm64')[]} */
-const targets = ['npm', 'x64', 'arm64'];
+/** @type {('client' | 'npm' | 'x64' | 'arm64')[]} */
+const targets = ['client', 'npm', 'x64', 'arm64'];
 
 const { values: options } = parseArgs({
   options: {
@@ -30,11 +32,13 @@ const selected = options.only.map(
 const output = resolve(options.output);
 mkdirSync(output, { recursive: true });
 const staging = mkdtempSync(join(output, 'staging-'));
-try {
+
+/** @param {('npm' | 'x64' | 'arm64')[]} servers */
+const packServers = async (servers) => {
   process.stderr.write('bundling the programs ...\n');
   const common = join(staging, 'common');
   const dependencies = await buildCommonFiles(common);
-  for (const target of selected) {
+  for (const target of servers) {
     process.stderr.write(`packing for ${target} ...\n`);
     const directory = join(staging, target, 'files');
     cpSync(common, directory, { recursive: true });
@@ -44,6 +48,13 @@ try {
         : packServerArchive(directory, dependencies, target, join(output, 'archives'));
     process.stdout.write(`${file}\n`);
   }
+};
+
+try {
+  if (selected.includes('client'))
+    process.stdout.write(`${packClient(join(staging, 'client'), output)}\n`);
+  const servers = selected.filter((target) => target !== 'client');
+  if (servers.length > 0) await packServers(servers);
 } finally {
   rmSync(staging, { recursive: true, force: true });
 }

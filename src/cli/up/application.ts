@@ -14,7 +14,7 @@ import { systemErrorCode, systemFiles } from '#base/io/file-system.ts';
 import { pollUntil } from '#base/io/timers.ts';
 import { readPrivateText, readPublicText } from '#config/data-directory/node-files.ts';
 import { processEnvironment, targetVariable } from '#config/process-environment.ts';
-import type { UpLayout } from './layout.ts';
+import { nodeUrlsOf, type UpLayout } from './layout.ts';
 import { openScratch } from './scratch.ts';
 
 /** How long what the command has left running may take to exit. */
@@ -102,6 +102,7 @@ const environmentFor = async (layout: UpLayout, directory: string) => {
   return {
     ...inherited,
     DATABASE_URL: layout.url,
+    DATABASE_URLS: nodeUrlsOf(layout),
     DATABASE_TOKEN: readPrivateText(layout.applicationToken, systemFiles).trim(),
     DATABASE_CA: layout.httpsCa,
     NODE_EXTRA_CA_CERTS:

@@ -70,6 +70,10 @@ export const withNodes = (layout: UpLayout, nodes: readonly NodeLayout[]): UpLay
   return { ...layout, url, nodes: [...nodes] };
 };
 
+/** The value of DATABASE_URLS: the URL of each node, with commas between them. */
+export const nodeUrlsOf = ({ nodes }: UpLayout): string =>
+  nodes.map(({ httpAddress }) => `https://${httpAddress}`).join();
+
 /**
  * Formats cluster.json, with absolute paths. It is written once all nodes are ready, updated when a
  * process ID changes, and removed on a clean stop.

@@ -4,7 +4,7 @@ import { resolve } from 'node:path';
 import { quotePath } from '#cli/quote-path.ts';
 import { defaultDirectories, namedTarget } from '#cli/target.ts';
 import { processEnvironment } from '#config/process-environment.ts';
-import type { UpLayout } from './layout.ts';
+import { nodeUrlsOf, type UpLayout } from './layout.ts';
 
 export type ClusterKind = 'new' | 'resumed' | 'temporary';
 
@@ -41,13 +41,18 @@ export const welcomeText = (layout: UpLayout, kind: ClusterKind): string => {
     `Create a table:\n\n${curl(first.httpAddress, '/db/execute', body('["CREATE TABLE IF NOT EXISTS greeting (id INTEGER PRIMARY KEY, text TEXT)"]'))}\n` +
     `Insert a row:\n\n${curl(first.httpAddress, '/db/execute', body('[["INSERT INTO greeting (text) VALUES (?)", "hello"]]'))}\n` +
     `Read it ${count === 1 ? 'back' : 'from another node'}:\n\n${curl(second.httpAddress, "/db/query -G --data-urlencode 'q=SELECT * FROM greeting'", '')}\n` +
-    'Connect with @libsql/client, Drizzle, Kysely or Prisma (docs/guides/orms.md).\n' +
-    'Node.js does not take the first variable from a .env file:\n\n' +
-    `  export NODE_EXTRA_CA_CERTS=${quotePath(layout.httpsCa)}\n` +
-    `  export DATABASE_URL=https://${first.httpAddress}\n` +
-    `  export DATABASE_TOKEN="$(cat ${quotePath(layout.applicationToken)})"\n\n` +
+    'Connect with @libsql/client, Drizzle, Kysely or Prisma. To install stockadedb-client,\n' +
+    'which carries an application through the loss of a node, see docs/guides/orms.md.\n\n' +
+    `  export DATABASE_URLS=${quotePath(nodeUrlsOf(layout))}\n` +
+    `  export DATABASE_TOKEN="$(cat ${quotePath(layout.applicationToken)})"\n` +
+    `  export DATABASE_CA=${quotePath(layout.httpsCa)}\n\n` +
     "  import { createClient } from '@libsql/client';\n" +
-    '  const db = createClient({ url: process.env.DATABASE_URL, authToken: process.env.DATABASE_TOKEN });\n\n' +
+    "  import { connection } from 'stockadedb-client';\n" +
+    '  const { DATABASE_URLS: urls, DATABASE_TOKEN: token, DATABASE_CA: ca } = process.env;\n' +
+    '  const db = createClient(connection({ urls, token, ca }));\n\n' +
+    'drizzle-kit, and @libsql/client alone, need these too. The second does not work from .env:\n\n' +
+    `  export DATABASE_URL=${layout.url}\n` +
+    '  export NODE_EXTRA_CA_CERTS="$DATABASE_CA"\n\n' +
     (kind === 'temporary'
       ? 'Ctrl-C stops everything, and deletes the data.\n'
       : 'Ctrl-C stops everything cleanly; the same command resumes it with its data.\n')

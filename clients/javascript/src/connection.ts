@@ -1,0 +1,73 @@
+// The package's entry point. It configures `@libsql/client` with a `fetch` function that finds the
+// leader of a Stockade cluster, and repeats a request safely when a node fails.
+
+import { Call, type Outcome } from './call.ts';
+import { type ConnectionOptions as Options, settingsFrom } from './options.ts';
+import { pipelineFrom } from './pipeline.ts';
+import { Session } from './session.ts';
+import { Slots } from './slots.ts';
+
+/** Nothing waits for a lone `close`, so it must not keep a process running for long. */
+const closeMsMax = 2000;
+
+/** The options of {@link connection}. */
+export type ConnectionOptions = Options;
+
+/** A `Config` of `@libsql/client`. It shows no credential, so it is safe to log. */
+export interface Connection {
+  /** The first of `urls`. The client requires one, but `fetch` chooses where each request goes. */
+  readonly url: string;
+  readonly fetch: (request: Request) => Promise<Response>;
+  /** Lifts the client's own limit, because a call that waited for it would have no deadline. */
+  readonly concurrency: number;
+}
+
+/**
+ * Returns the configuration for `createClient` of `@libsql/client`, or for an ORM that uses it.
+ * Nothing is sent before the first call, and idle connections do not keep Node.js running.
+ *
+ * A statement or batch is applied once, even if a node fails. A call that does not succeed throws
+ * a LibsqlError. Besides SQLite's codes, it may have:
+ *
+ * - `TRANSACTION_CLOSED`, `TRANSACTION_TIMEOUT`: nothing of it was committed. Run it again.
+ * - `UNREACHABLE`, `TLS_FAILED`: the call has changed nothing.
+ * - `RESULT_LOST`: the write was applied, but its result was too long to keep for a repeat.
+ * - `OUTCOME_UNKNOWN`: the write may have been committed. Check before sending it again.
+ *
+ * @example
+ * const urls = ['https://db1:4001', 'https://db2:4001', 'https://db3:4001'];
+ * const db = createClient(connection({ urls, token: process.env.DATABASE_TOKEN, ca: 'ca.crt' }));
+ *
+ * @throws TypeError with the code `OPTION_INVALID`
+ */
+export const connection = (options: ConnectionOptions): Connection => {
+  const settings = settingsFrom(options);
+  const { urls, timeoutMs, concurrency } = settings;
+  const session = new Session(settings);
+  const slots = new Slots(concurrency);
+
+  const send = (body: string): Promise<Outcome> => {
+    const pipeline = pipelineFrom(body);
+    const { purpose } = pipeline;
+    const call = new Call(session, pipeline, purpose === 'close' ? closeMsMax : timeoutMs);
+    // A transaction takes no slot, because all of them may be held by writes that wait for it.
+    // The wait for a slot needs no timer: the calls ahead of this one have earlier deadlines.
+    return purpose === 'read' || purpose === 'write' ? slots.run(() => call.run()) : call.run();
+  };
+
+  const fetch = async (request: Request): Promise<Response> => {
+    // A client that asks for a later version of the protocol falls back to this one.
+    if (!request.url.endsWith('/v2/pipeline')) return new Response(null, { status: 404 });
+    return responseOf(await send(await request.text()));
+  };
+
+  return { url: urls[0].origin, fetch, concurrency: Number.MAX_SAFE_INTEGER };
+};
+
+/** The client makes a LibsqlError of a response with exactly this type, and any error status. */
+const responseOf = (outcome: Outcome): Response => {
+  const headers = { 'content-type': 'application/json' };
+  if (Buffer.isBuffer(outcome)) return new Response(outcome, { headers });
+  const { code, message } = outcome;
+  return new Response(JSON.stringify({ code, message }), { headers, status: 500 });
+};

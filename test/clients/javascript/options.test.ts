@@ -1,0 +1,47 @@
+// `connection` refuses options that cannot work, before anything is sent.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { rootCertificates } from 'node:tls';
+import { inspect } from 'node:util';
+import { type ConnectionOptions, connection } from '../../../clients/javascript/src/connection.ts';
+
+const urls = 'https://db1:4001';
+const [certificate = ''] = rootCertificates;
+
+test('an invalid option is named, and its value is never quoted', () => {
+  const cases: readonly [ConnectionOptions, RegExp][] = [
+    [{ urls: undefined }, /"urls" is missing/],
+    [{ urls: [] }, /"urls" is missing/],
+    [{ urls: ' , ' }, /"urls" is missing/],
+    [{ urls: `${urls},http://secret:4001` }, /must begin with https/],
+    [{ urls: 'secret:4001' }, /must begin with https/],
+    [{ urls: 'https://admin:secret@db1' }, /no path, query or credentials/],
+    [{ urls: 'https://db1?authToken=secret' }, /no path, query or credentials/],
+    [{ urls, token: '' }, /"token" is empty/],
+    [{ urls, token: 'secret\r\nHost: other' }, /"token"/],
+    [{ urls, ca: '/secret/missing.crt' }, /"ca" is neither PEM text nor .*ENOENT/],
+    [{ urls, ca: '' }, /"ca" is neither/],
+    [{ urls, ca: import.meta.dirname }, /"ca" is neither/],
+    [{ urls, ca: Buffer.from('secret') }, /"ca" is not in PEM format/],
+    [{ urls, cert: certificate }, /both "cert" and "key"/],
+    [{ urls, cert: certificate, key: '-----BEGIN secret' }, /its unencrypted key/],
+    [{ urls, timeoutMs: 0 }, /"timeoutMs" must be an integer/],
+    [{ urls, timeoutMs: Infinity }, /"timeoutMs" must be an integer/],
+    [{ urls, concurrency: Number.NaN }, /"concurrency" must be an integer/],
+  ];
+  for (const [options, message] of cases) {
+    assert.throws(() => connection(options), { code: 'OPTION_INVALID', message });
+    assert.throws(
+      () => connection(options),
+      (error) => !inspect(error).includes('secret'),
+    );
+  }
+});
+
+test('the configuration has the first URL, and shows no token', () => {
+  for (const given of [`${urls}/, https://[::1]`, [urls, 'https://db2']]) {
+    const config = connection({ urls: given, token: 'secret\n', ca: certificate });
+    assert.equal(config.url, urls);
+    assert.doesNotMatch(inspect(config, { depth: null, showHidden: true }), /secret/);
+  }
+});

@@ -17,7 +17,7 @@ import { gunzipSync } from 'node:zlib';
 import { nodeNameFrom } from '#base/identity/names.ts';
 import { openPeerListener } from '#replication/transport/peer-listener.ts';
 import { identifyUser } from '#security/tls/peer-identity.ts';
-import { boundServer } from '#security/tls/secure-context.ts';
+import { boundServer, trustIssuingCas } from '#security/tls/secure-context.ts';
 import { httpsServerOptions } from '#security/tls/tls-options.ts';
 import { cluster, materialOf, openNode, until } from '#test/replication/transport/nodes.ts';
 
@@ -114,6 +114,7 @@ const presentToApi = async (limboCase: LimboCase): Promise<RejectionStage> => {
   const options = httpsServerOptions({ certificate, key, clientCa: trustOf(limboCase) });
   let stage: RejectionStage | undefined;
   const server = createHttps(options);
+  trustIssuingCas(server);
   boundServer(server);
   server.on('secureConnection', (socket: TLSSocket) => {
     const identity = identifyUser(socket, cluster);

@@ -34,7 +34,7 @@ import type { Login } from '#security/auth/principal.ts';
 import { containServerErrors, describeContainedError } from '#security/tls/contain-errors.ts';
 import type { FirstBytes } from '#security/tls/handshake-lane.ts';
 import { HandshakeQueue } from '#security/tls/handshake-queue.ts';
-import type { HandshakeFailureCode } from '#security/tls/secure-context.ts';
+import { type HandshakeFailureCode, trustIssuingCas } from '#security/tls/secure-context.ts';
 import { chunkJoiningRequest } from './body-chunks.ts';
 import type { Connection, ConnectionTable } from './connection-table.ts';
 import { InputBudgets, inputCostUs } from './input-budget.ts';
@@ -268,6 +268,7 @@ const createHttpsServer = (
     requireHostHeader: false,
     shouldUpgradeCallback: opensWebSocket,
   });
+  if (tls.ca !== undefined) trustIssuingCas(server);
   server.maxHeadersCount = headersMax;
   server.timeout = Math.max(socketIdleMsMin, responseWaitMs + idleReserveMs);
   // Scripts and health checks often close their sending side and then wait for the response.

@@ -60,18 +60,29 @@ export const dialTls = (options: ConnectionOptions, { acceptsExpired = false } =
   return socket;
 };
 
-/** Bounds the context of a server, and each one that `setSecureContext` gives it later. */
-export const boundServer = (server: Server): void => {
+/** Calls `prepare` with a server's context, and each that `setSecureContext` gives it later. */
+const forEachContext = (server: Server, prepare: (context: SecureContext) => void): void => {
   // A server creates its context itself, and keeps it in a field that Node does not document.
-  const boundCurrent = (): void =>
-    void installChecks(Reflect.get(server, '_sharedCreds'), configuredChainBytes);
+  const prepareCurrent = (): void => prepare(Reflect.get(server, '_sharedCreds'));
   const replace = server.setSecureContext.bind(server);
   server.setSecureContext = (options) => {
     replace(options);
-    boundCurrent();
+    prepareCurrent();
   };
-  boundCurrent();
+  prepareCurrent();
 };
+
+/** Bounds the present and later contexts of a server. */
+export const boundServer = (server: Server): void =>
+  forEachContext(server, (context) => void installChecks(context, configuredChainBytes));
+
+/**
+ * Makes each CA of a server a trust anchor, even one that is not self-signed. An issuing CA can
+ * then be trusted without its root, and so without the root's other CAs. Node has the option
+ * `allowPartialTrustChain` for this, but a server ignores it.
+ */
+export const trustIssuingCas = (server: Server): void =>
+  forEachContext(server, ({ context }) => context.setAllowPartialTrustChain());
 
 const longChain = (): string =>
   `its certificate chain exceeds ${configuredChainBytes} bytes: shorten it, or raise tls.chainBytes`;

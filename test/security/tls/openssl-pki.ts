@@ -9,7 +9,10 @@ export const keyTypes = {
   ed25519: ['ed25519'],
 };
 
-/** Creates the CAs in `directory`. `issue` returns a new key and its chain without the root. */
+/**
+ * Creates the CAs in `directory`. `issue` returns a new key and its chain without the root.
+ * `addCa` creates another intermediate CA, by default below the root.
+ */
 export const opensslPki = (directory: string, caKeyType = keyTypes.ec) => {
   const read = (file: string): string => readFileSync(join(directory, file), 'utf8');
   const create = (file: string, subject: string, extensions: string[], more: string[]): string => {
@@ -28,10 +31,13 @@ export const opensslPki = (directory: string, caKeyType = keyTypes.ec) => {
   const by = (issuer: string): string[] => ['-CA', `${issuer}.crt`, '-CAkey', `${issuer}.key`];
   const ca = ['basicConstraints=critical,CA:TRUE', 'keyUsage=keyCertSign'];
   const root = create('root', '/CN=Root', ca, caKeyType);
-  const intermediate = create('issuing', '/CN=Issuing', ca, [...caKeyType, ...by('root')]);
-  const issue = (subject: string, extensions: string[], keyType = keyTypes.ec) => ({
-    cert: create('leaf', subject, extensions, [...keyType, ...by('issuing')]) + intermediate,
-    key: read('leaf.key'),
-  });
-  return { root, issue };
+  const addCa = (file: string, name: string, parent = 'root') => {
+    const intermediate = create(file, name, ca, [...caKeyType, ...by(parent)]);
+    const issue = (subject: string, extensions: string[], keyType = keyTypes.ec) => ({
+      cert: create('leaf', subject, extensions, [...keyType, ...by(file)]) + intermediate,
+      key: read('leaf.key'),
+    });
+    return { intermediate, issue };
+  };
+  return { root, addCa, ...addCa('issuing', '/CN=Issuing') };
 };

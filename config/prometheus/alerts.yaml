@@ -349,7 +349,7 @@ groups:
         labels: { severity: page, alarm: rebuild_failed }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Run `stockade status` on that node to see the message. Fix the reason in the message. The restore is retried. See docs/guides/rebuilding.md"
+          action: "Run `stockade status` on that node to see the message. A cluster that starts from a backup cannot go on. Follow the advice in the message. See docs/guides/rebuilding.md"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="audit_failed"} == 1
         for: 1m

@@ -38,6 +38,15 @@ const beforeFirstEntry: CommittedConfiguration = {
   data: encodeConfiguration({ ...emptyMembership, context: noBytes }),
 };
 
+/**
+ * What the creator of a cluster stores before its log records the first snapshot. As after
+ * `prepareSnapshot`, a start takes the one that the log has reached.
+ */
+export const withFirstSnapshot = (first: CommittedConfiguration): CommittedConfiguration[] => [
+  beforeFirstEntry,
+  first,
+];
+
 /** Encodes the configuration that a database of format 2 holds. */
 export const encodeReported = ({
   membership,

@@ -1,7 +1,8 @@
 // Opens the durable log, reconciles it with the database, and creates the Raft core.
 
-import { type EventEmitter, once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import { join } from 'node:path';
+import { CodedError } from '#base/errors.ts';
 import type { NodeEffects } from '#base/io/effects.ts';
 import { uncommittedBytesMax } from '#base/limits.ts';
 import { dataFormat } from '#base/version.ts';
@@ -9,7 +10,7 @@ import type { NodeConfig } from '#config/config.ts';
 import { openConfigurationFile } from '#config/data-directory/configuration-file.ts';
 import { termFloorAt } from '#config/data-directory/epoch.ts';
 import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
-import { recordLogExists, requireLog } from '#config/data-directory/lost-log.ts';
+import { hasSegments, recordLogExists, requireLog } from '#config/data-directory/lost-log.ts';
 import { withSettings } from '#db/storage/cluster-settings.ts';
 import type { OpenWriter } from '#db/workers/writer/writer-main.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -22,8 +23,8 @@ import { type Entry, indexZero, logIndex, nodeId, term, termZero } from '#raft/t
 import type { DurableLog, RecoveredLog } from '#replication/raft-log/durable-log.ts';
 import { openDurableLog } from '#replication/raft-log/open-durable-log.ts';
 import { ClusterRecords } from './cluster-records.ts';
-import { ConfigurationStore } from './configuration-store.ts';
-import { planRaftStart, requireLogCoversDatabase } from './raft-start.ts';
+import { ConfigurationStore, withFirstSnapshot } from './configuration-store.ts';
+import { firstSnapshotAppend, planRaftStart, requireLogCoversDatabase } from './raft-start.ts';
 
 /** Heartbeat and election timeouts are counted in ticks. */
 export const raftTickMs = 25;
@@ -68,7 +69,7 @@ export interface Consensus {
 }
 
 /** What the first entry of a new cluster says about it. */
-export type InitialRecord = Pick<ClusterRecord, 'members' | 'origin'>;
+export type InitialRecord = Pick<ClusterRecord, 'members' | 'origin' | 'dataFormat'>;
 
 export interface ConsensusOptions {
   readonly config: NodeConfig;
@@ -88,10 +89,61 @@ export interface ConsensusOptions {
  * @throws CodedError `log_damaged`, `storage_failed` when the log cannot be used
  */
 export const openConsensus = async (options: ConsensusOptions): Promise<Consensus> => {
-  const { config, identity, logEvents, effects } = options;
+  const log = await openLog(options, options.logEvents);
+  return openCore(options, log).catch(async (error: unknown) => {
+    await log.close();
+    throw error;
+  });
+};
+
+type LogOwner = Pick<ConsensusOptions, 'config' | 'identity' | 'effects'>;
+
+/** Whether a start may create a cluster. It creates no log. @throws as {@link openConsensus} */
+export const hasEmptyLog = async (owner: LogOwner): Promise<boolean> => {
+  const { config, identity, effects } = owner;
+  if (!identity.hasLog && !hasSegments(config.node.data, effects.files)) return true;
+  const log = await openLog(owner, new EventEmitter<LogEvents>());
+  await log.close();
+  return isEmpty(log.recovered);
+};
+
+/**
+ * Creates a cluster whose entry 1 is a snapshot. The log must be empty, and the snapshot's
+ * generation durable. Read identity.json again before {@link openConsensus} installs it.
+ *
+ * @throws CodedError `disk_full`; as {@link openConsensus}
+ */
+export const commitFirstSnapshot = async (
+  owner: LogOwner,
+  initial: InitialRecord,
+): Promise<void> => {
+  const { config, identity, effects } = owner;
+  const logEvents = new EventEmitter<LogEvents>();
+  await using cleanUp = new AsyncDisposableStack();
+  const log = cleanUp.adopt(await openLog(owner, logEvents), (opened) => opened.close());
+  recordLogExists(config.node.data, identity, effects);
+  // In this format, no node takes members or users from the database, which came from elsewhere.
+  const first = firstEntry({ ...initial, dataFormat }, config);
+  if (!openConfigurationFile(config.node.data, identity, effects).write(withFirstSnapshot(first))) {
+    throw new CodedError('disk_full', `${config.node.data} has no space for the first entry`, {
+      hint: 'Free some space, and start this node again.',
+    });
+  }
+  log.append(0, firstSnapshotAppend);
+  await once(logEvents, 'durable');
+};
+
+/** A node that has an entry or a term already belongs to a cluster, and must not create another. */
+const isEmpty = ({ lastIndex, hardState }: Pick<RaftStart, 'lastIndex' | 'hardState'>): boolean =>
+  lastIndex === 0 && hardState.term === 0;
+
+const openLog = (
+  { config, identity, effects }: LogOwner,
+  logEvents: EventEmitter<LogEvents>,
+): Promise<DurableLog> => {
   const { data } = config.node;
   requireLog(data, identity, effects.files);
-  const log = await openDurableLog(
+  return openDurableLog(
     { directory: join(data, 'raft'), segmentBytes: config.raft.segmentBytes, recentBytesMax },
     {
       onDurable: (sequence) => logEvents.emit('durable', sequence),
@@ -100,10 +152,6 @@ export const openConsensus = async (options: ConsensusOptions): Promise<Consensu
       onFailed: (error) => logEvents.emit('error', error),
     },
   );
-  return openCore(options, log).catch(async (error: unknown) => {
-    await log.close();
-    throw error;
-  });
 };
 
 const openCore = async (options: ConsensusOptions, log: DurableLog): Promise<Consensus> => {
@@ -116,9 +164,9 @@ const openCore = async (options: ConsensusOptions, log: DurableLog): Promise<Con
   const { membership, context } = configurationCodec.decode(current.data);
   requireLogCoversDatabase(log.recovered, { ...database, membership }, file.stored);
   const plan = planRaftStart(log.recovered, { ...database, membership }, current.index);
-  // A node that has an entry or a term already belongs to a cluster, and must not create another.
-  const isLogEmpty = plan.start.lastIndex === 0 && plan.start.hardState.term === 0;
-  const initial = isLogEmpty ? options.bootstrap : undefined;
+  const initial = isEmpty(plan.start) ? options.bootstrap : undefined;
+  // An earlier attempt may have stored the configuration of another entry 1.
+  if (initial !== undefined && configurations.isSwitched) file.write([current]);
   const start =
     initial === undefined ? plan.start : createBootstrapState(initial, config, plan.start);
   const initialAppend = initial === undefined ? plan.append : firstAppend(start);

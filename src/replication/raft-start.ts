@@ -17,6 +17,14 @@ export interface StartPlan {
   readonly append: LogAppend | undefined;
 }
 
+/** Begins the log of a cluster whose entry 1 is a snapshot. */
+export const firstSnapshotAppend: LogAppend = {
+  snapshot: { index: logIndex(1), term: term(1) },
+  truncateFrom: undefined,
+  entries: [],
+  hardState: { term: term(1), votedFor: undefined, commitIndex: logIndex(1) },
+};
+
 /** The term of an entry of the recovered log; undefined when the log does not hold it. */
 export const termAt = (log: RecoveredLog, index: number): Term | undefined => {
   if (index === log.compactedIndex) return log.compactedTerm;

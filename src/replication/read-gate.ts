@@ -12,15 +12,20 @@ const notCaughtUp = refused(
   'this node has not applied its latest writes yet; try again, or read at level none',
 );
 
+const noData = refused('not_ready', 'this node has no data yet; try again, or use another node');
+
 export class ReadGate {
   isOpen = false;
+  /** No entry is applied. Such a database is not an old state of a cluster that began with data. */
+  #isEmpty = false;
   /**
    * Exists from when the first read waits until the gate opens. All reads share it, so once it has
    * timed out, later ones are decided at once instead of each waiting in vain.
    */
   #wait: { readonly ended: Promise<void>; readonly end: () => void } | undefined;
 
-  update(isCatchingUp: boolean): void {
+  update(isCatchingUp: boolean, isEmpty = false): void {
+    this.#isEmpty = isEmpty;
     this.isOpen = !isCatchingUp;
     if (isCatchingUp) return;
     this.#wait?.end();
@@ -36,7 +41,9 @@ export class ReadGate {
     if (this.isOpen) return undefined;
     this.#wait ??= startWait();
     await this.#wait.ended;
-    return this.isOpen || mayBeStale ? undefined : notCaughtUp;
+    if (this.isOpen) return undefined;
+    if (this.#isEmpty) return noData;
+    return mayBeStale ? undefined : notCaughtUp;
   }
 }
 

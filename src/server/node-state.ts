@@ -23,7 +23,7 @@ import type { WriterActivity } from '#replication/writer-activity.ts';
 import type { ApiHealth } from '#server/api/api-health.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
 import type { DiskMonitor } from '#server/disk/disk-monitor.ts';
-import type { Rebuild } from '#server/recovery/rebuild.ts';
+import { confirmingIndex, type Rebuild } from '#server/recovery/rebuild.ts';
 
 export interface NodeStateOptions {
   readonly self: NodeName;
@@ -41,7 +41,7 @@ export interface NodeStateOptions {
   readonly apiHealth: ApiHealth;
   readonly links: Pick<StallAlarms, 'isCutOff'>;
   readonly removal: RemovalNotices;
-  readonly restore: Pick<Rebuild, 'isLoading' | 'isPending'> | undefined;
+  readonly rebuild: Pick<Rebuild, 'isLoading' | 'isPending'>;
 }
 
 /** Emits `view` after each applied batch and change of role, and whenever `publish` is called. */
@@ -50,7 +50,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
   phase: 'running' | 'draining' | 'closing' = 'running';
   readonly #options: NodeStateOptions;
   readonly #serving = Promise.withResolvers<void>();
-  /** The commit index at startup. The first entry is needed in any case, for the membership. */
+  /** The commit index at startup, or the entry that every new cluster needs. */
   readonly #readyIndex: number;
   /** The last log index at startup, lowered if a leader truncates the log. */
   #startIndex: number;
@@ -65,7 +65,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
     super();
     const { raft, driver, feed } = options;
     this.#options = options;
-    this.#readyIndex = Math.max(1, raft.commitIndex);
+    this.#readyIndex = Math.max(confirmingIndex, raft.commitIndex);
     this.#startIndex = raft.lastIndex;
     driver.on('role', () => this.publish());
     feed.on('opened', () => this.publish());
@@ -207,10 +207,10 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
   }
 
   get #isLoading(): boolean {
-    return this.#options.restore?.isLoading === true;
+    return this.#options.rebuild.isLoading;
   }
 
   get #isRestoring(): boolean {
-    return this.#options.restore?.isPending === true;
+    return this.#options.rebuild.isPending;
   }
 }

@@ -34,7 +34,7 @@ import { lastNeutralizedIndex, readMemberList } from '#config/data-directory/nod
 import { databaseSizes } from '#db/storage/database-files.ts';
 import type { OpenWriter } from '#db/workers/writer/writer-main.ts';
 import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
-import type { MemberRecord } from '#protocol/member.ts';
+import type { ArchiveOrigin, MemberRecord } from '#protocol/member.ts';
 import { logIndex, nodeId } from '#raft/types.ts';
 import { type LogEvents, openConsensus } from '#replication/consensus.ts';
 import { LeaderContact } from '#replication/leader-contact.ts';
@@ -51,8 +51,7 @@ import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import { ApiHealth } from '#server/api/api-health.ts';
 import { DiskMonitor } from '#server/disk/disk-monitor.ts';
 import { levelOf, Quota } from '#server/disk/disk-space.ts';
-import { Rebuild, type RebuildPlan } from '#server/recovery/rebuild.ts';
-import type { RestoreAtStart } from '#server/recovery/restore-at-start.ts';
+import { Rebuild } from '#server/recovery/rebuild.ts';
 import { VoterProfiles } from '#server/voters/voter-profiles.ts';
 import { Maintenance } from './maintenance.ts';
 import { NodeState } from './node-state.ts';
@@ -71,10 +70,8 @@ export interface RaftNodeOptions {
   /** The state of the database when the first writer opened it. */
   readonly database: OpenWriter;
   readonly discovery: Discovery;
-  /** The backup from which a new cluster starts, if any. */
-  readonly restore: RestoreAtStart | undefined;
-  /** Set if this start creates a cluster with `backup.auto.rebuild`. */
-  readonly rebuild: RebuildPlan | undefined;
+  /** Set if this start creates a cluster with `backup.auto.rebuild`, from an empty store. */
+  readonly origin?: ArchiveOrigin | undefined;
   readonly onFatal: (error: Error) => void;
 }
 
@@ -89,7 +86,7 @@ const peersIntervalMs = 60_000;
 /** @throws CodedError if the log or the peer port cannot be opened; all is closed again then */
 export const openRaftNode = async (options: RaftNodeOptions) => {
   const { config, effects, log, identity, material, bootstrap, supervisor } = options;
-  const { discovery, restore, rebuild: plan, outsideFiles, onFatal } = options;
+  const { discovery, origin, outsideFiles, onFatal } = options;
   const { storeFile, authority } = outsideFiles;
   const { clock, files, random } = effects;
   const self = identity.name;
@@ -113,7 +110,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     identity,
     database: (recovered) =>
       recoverInstallation(recovered, options.database, supervisor, directory, files),
-    bootstrap: bootstrap && { members: bootstrap, ...(plan && { origin: plan.origin }) },
+    bootstrap: bootstrap && { members: bootstrap, ...(origin && { origin }) },
     logEvents,
     effects,
   });
@@ -302,6 +299,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     self,
     directory,
     checkHours: config.consistency.checkHours,
+    isStarting: (): boolean => rebuild.isPending,
     raft,
     raftLog,
     driver,
@@ -347,16 +345,16 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   distrustBackups();
   const rebuild: Rebuild = new Rebuild({
     config,
-    storeFile,
-    source: plan?.source,
+    raft,
+    raftLog,
     isRecorded: () => backups?.watch.isRecorded === true,
     members,
     records,
-    leadership,
     feed,
     writes,
+    transport,
+    tasks,
     alarms,
-    effects,
     log,
   });
   const sender = new SnapshotSender({
@@ -425,7 +423,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     apiHealth,
     links: rankWatch.stalls,
     removal,
-    restore: restore ?? rebuild,
+    rebuild,
   });
 
   // The leader's background work.
@@ -498,10 +496,6 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     );
   }
   driver.drain();
-  void restore?.run({ leadership, feed, writes });
-  opened.defer(() => restore?.stop());
-  void rebuild.run();
-  opened.defer(() => rebuild.stop());
 
   const running = opened.move();
   return {

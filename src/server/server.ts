@@ -57,8 +57,7 @@ import { createNodeService, killedWrite } from '#server/api/node-service.ts';
 import { Permits } from '#server/api/permits.ts';
 import { WaitingApi } from '#server/api/waiting-api.ts';
 import { freeReserveForStart } from '#server/disk/disk-monitor.ts';
-import { planRebuild } from '#server/recovery/rebuild.ts';
-import { prepareRestore } from '#server/recovery/restore-at-start.ts';
+import { createFromBackup } from '#server/recovery/create-from-backup.ts';
 import { watchResources } from '#server/resources/watch-resources.ts';
 import { apiServerChecks } from './api/api-checks.ts';
 import { ForwardedBegins } from './api/forwarded-begins.ts';
@@ -396,30 +395,25 @@ const startRaftNode = async (
     // The other nodes may have taken hours to appear.
     await tryRefresh(...Object.values(outsideFiles));
   }
-  const createsCluster = bootstrap !== undefined && isEmpty;
-  const rebuild =
-    createsCluster && config.backup.auto.rebuild
-      ? await planRebuild({ config, storeFile: outsideFiles.storeFile, effects, log })
-      : undefined;
-  onFailure.defer(() => rebuild?.source?.release());
-  const restore = await prepareRestore({
+  const origin = await createFromBackup({
+    config,
+    identity,
+    members: bootstrap,
+    database,
+    supervisor,
+    storeFile: outsideFiles.storeFile,
     effects,
     log,
-    directory: config.node.data,
-    restore: config.restore,
-    createsCluster,
-    schemaIndex: database.schemaIndex,
   });
   const node = await openRaftNode({
     config,
     effects,
     outsideFiles,
     log,
-    identity,
+    identity: readIdentity(config.node.data, config.node.name, effects.files),
     material,
     bootstrap,
-    restore,
-    rebuild,
+    origin,
     supervisor,
     database,
     discovery,

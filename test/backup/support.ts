@@ -69,6 +69,7 @@ export const startSqlite: StartSqliteJob = ({ directory }) => {
       finishReplay: async () => service.finishReplay(),
       writeUndo: async (request) => service.writeUndo(request),
       convert: async (request) => service.convert(request),
+      makeFirstSnapshot: async (request) => service.makeFirstSnapshot(request),
       tryLoad: async (request) => service.tryLoad(request),
     },
     stop: async () => undefined,

@@ -24,6 +24,15 @@ test('when catch-up is overdue only stale reads proceed', async (t) => {
   assert.equal(await resultOf(gate.pass(false)), 'reads');
 });
 
+test('an empty database answers no read, however stale that may be', async (t) => {
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  const gate = new ReadGate();
+  gate.update(true, true);
+  const read = gate.pass(true);
+  t.mock.timers.tick(visibleWaitMs);
+  assert.equal(await resultOf(read), 'not_ready');
+});
+
 test('a restarted leader keeps refusing reads, unless an entry never finishes', async (t) => {
   t.mock.timers.enable({ apis: ['setInterval'] });
   const feed = createFeed({ appliedIndex: logIndex(7) });

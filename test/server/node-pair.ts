@@ -60,8 +60,6 @@ const openNode = async (path: string) => {
     material: () => material.current(),
     bootstrap: readMemberList(directory, 'bootstrap.json', files),
     discovery: openDiscovery(config, blockingFiles),
-    restore: undefined,
-    rebuild: undefined,
     onFatal: assert.fail,
   });
   const [near, far] = duplexPair();

@@ -12,6 +12,7 @@ import {
   logIndex,
   type NodeId,
   type Term,
+  term as termOf,
   termZero,
 } from '#raft/types.ts';
 import { describeMessage } from '#test/raft/describe-ready.ts';
@@ -52,8 +53,14 @@ export interface Checks {
   onSynced(id: NodeId, before: HardState, contents: DiskContents): void;
 }
 
-/** @param diskOf returns a node's durable state, whether or not it is running */
-export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): Checks => {
+/**
+ * @param diskOf returns a node's durable state, whether or not it is running
+ * @param beginsWithSnapshot entry 1 of term 1 is committed from the start, on one disk
+ */
+export const createChecks = (
+  diskOf: (id: NodeId) => DiskContents | undefined,
+  beginsWithSnapshot = false,
+): Checks => {
   const leaders = new Map<Term, NodeId>();
   const observed = new Map<TestNode, ObservedState>();
   const entries = new Map<string, { readonly entry: Entry; readonly prevTerm: Term | undefined }>();
@@ -62,6 +69,11 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
   const applied = new Map<LogIndex, Entry>();
   const appliedCommands = new Map<string, LogIndex>();
   let commitIndex = 0;
+  if (beginsWithSnapshot) {
+    commitIndex = 1;
+    committedTerms.push(termOf(1));
+    committedInTerm.push(termOf(1));
+  }
 
   /** Log matching (3.5): an entry is the same everywhere, and so is the one before it. */
   const checkLogMatching = (node: TestNode, ready: Ready): void => {
@@ -89,6 +101,10 @@ export const createChecks = (diskOf: (id: NodeId) => DiskContents | undefined): 
   /** Leader append-only (3.6.2) and the Ready contract. */
   const checkReady = (node: TestNode, ready: Ready): void => {
     const { role } = ready.softState;
+    check(
+      !beginsWithSnapshot || ready.entries[0]?.index !== 1,
+      `${node.id} begins its log without the first snapshot`,
+    );
     if (role === 'leader') {
       check(ready.truncateFrom === undefined, `leader append-only: ${node.id} truncates its log`);
       check(ready.snapshot === undefined, `leader append-only: ${node.id} replaces its log`);

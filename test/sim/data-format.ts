@@ -18,6 +18,7 @@ import {
   type DatabaseConfiguration,
   encodeReported,
   recordIn,
+  withFirstSnapshot,
 } from '#replication/configuration-store.ts';
 import { planRaftStart, type StartPlan } from '#replication/raft-start.ts';
 import type { Database } from '#test/raft/test-node.ts';
@@ -68,6 +69,16 @@ export class DataFormats {
 
   constructor(world: () => World) {
     this.#world = world;
+  }
+
+  /** Gives the creator of the cluster the files that go with its first snapshot. */
+  beginWithSnapshot(): void {
+    for (const sim of this.#world().nodes) {
+      const first = sim.snapshots.get(1)?.applied[0];
+      if (first === undefined) continue;
+      const stored = { release: 'new', file: withFirstSnapshot(first), isSwitched: true } as const;
+      this.#nodes.set(sim, { ...this.#of(sim), ...stored });
+    }
   }
 
   /** Changes users and releases for as long as there are faults. */

@@ -44,10 +44,10 @@ const wouldStayAvailable = (world: World, sim: SimNode): boolean => {
   return isAvailable && world.nodes.every((one) => one.incarnation !== undefined || !isIntact(one));
 };
 
-/** Picks a node whose disk may fail. Before the first commit, only one disk has the cluster. */
+/** Picks a node whose disk may fail. Until entry 2 commits, only one disk has the cluster. */
 const pickVictim = (world: World): SimNode | undefined => {
   const sim = world.random.pick(world.nodes);
-  const mayFail = world.checks.commitIndex > 0 && isIntact(sim);
+  const mayFail = world.checks.commitIndex > 1 && isIntact(sim);
   return mayFail && wouldStayAvailable(world, sim) ? sim : undefined;
 };
 

@@ -1,6 +1,7 @@
 // Runs the simulator over many seeds and prints statistics.
 //
-//  npm run sim -- [--sequencer | --upgrade | --slow] [--seeds N] [--from S] [--steps N] [--trace]
+//  npm run sim -- [--sequencer | --upgrade | --slow] [--snapshot] [--seeds N] [--from S]
+//    [--steps N] [--trace]
 //
 // For a failing seed, prints a trace and the command that reproduces it.
 import { parseArgs } from 'node:util';
@@ -16,6 +17,7 @@ const { values } = parseArgs({
     sequencer: { type: 'boolean', default: false },
     upgrade: { type: 'boolean', default: false },
     slow: { type: 'boolean', default: false },
+    snapshot: { type: 'boolean', default: false },
     keep: { type: 'boolean', default: false },
   },
 });
@@ -27,7 +29,7 @@ const print = (text: string): void => {
 if (seeds === undefined || from === undefined || steps === undefined) process.exit(2);
 if (![seeds, from, steps].every((value) => Number.isSafeInteger(value) && value > 0)) {
   print(
-    'usage: sim-main.ts [--sequencer | --upgrade | --slow] [--seeds N] [--from S] [--steps N] [--trace] [--keep]',
+    'usage: sim-main.ts [--sequencer | --upgrade | --slow] [--snapshot] [--seeds N] [--from S] [--steps N] [--trace] [--keep]',
   );
   process.exit(2);
 }
@@ -45,6 +47,7 @@ for (let seed = from; seed < from + seeds; seed += 1) {
     steps,
     switchesFormat: values.upgrade,
     hasSlowFaults: values.slow,
+    beginsWithSnapshot: values.snapshot,
   } as const;
   const result = runSeed({ ...run, trace: values.trace });
   seedsRun += 1;
@@ -59,7 +62,7 @@ for (let seed = from; seed < from + seeds; seed += 1) {
         .join('\n'),
     );
   print(`seed ${seed} failed: ${result.failure}`);
-  const flag = (['sequencer', 'upgrade', 'slow'] as const)
+  const flag = (['sequencer', 'upgrade', 'slow', 'snapshot'] as const)
     .map((name) => (values[name] ? `--${name} ` : ''))
     .join('');
   print(`replay: npm run sim -- ${flag}--seeds 1 --from ${seed} --steps ${steps} --trace`);

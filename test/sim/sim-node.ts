@@ -16,7 +16,7 @@ import {
   term,
   termZero,
 } from '#raft/types.ts';
-import { planRaftStart } from '#replication/raft-start.ts';
+import { firstSnapshotAppend, planRaftStart } from '#replication/raft-start.ts';
 import { describeMessage } from '#test/raft/describe-ready.ts';
 import { SimulatedDisk } from '#test/replication/raft-log/simulated-disk.ts';
 import type { DiskContents } from '../raft/memory-disk.ts';
@@ -93,17 +93,25 @@ export interface SimNode {
   readonly snapshots: Map<number, Database>;
 }
 
+/** What the node that creates the cluster begins with. */
+export interface FirstEntry {
+  readonly entry: Entry;
+  readonly hardState: HardState;
+  /** The entry is in a snapshot that awaits installation, and in no log. */
+  readonly isSnapshot: boolean;
+}
+
 /** Creates a node with an empty disk, or with the initial entry for the bootstrap node. */
-export const createSimNode = (
-  name: string,
-  options: DiskOptions,
-  first?: { readonly entry: Entry; readonly hardState: HardState },
-): SimNode => {
+export const createSimNode = (name: string, options: DiskOptions, first?: FirstEntry): SimNode => {
   let disk = new SimDisk(new SimulatedDisk(), options);
+  const snapshots = new Map<number, Database>();
   if (first !== undefined) {
-    const { entry, hardState } = first;
+    const { entry, hardState, isSnapshot } = first;
     const emptyBatch = { sequence: 0, snapshot: undefined, truncateFrom: undefined };
-    disk.write({ ...emptyBatch, entries: [entry], hardState });
+    const append = isSnapshot ? firstSnapshotAppend : { entries: [entry], hardState };
+    disk.write({ ...emptyBatch, ...append });
+    const { membership } = configurationCodec.decode(entry.data);
+    if (isSnapshot) snapshots.set(1, { appliedIndex: entry.index, membership, applied: [entry] });
     disk.syncNext();
     disk = disk.afterCrash({ survivingBatches: 0, isPowerCut: false }).next;
   }
@@ -121,7 +129,7 @@ export const createSimNode = (
     suspendedUntil: 0,
     disk,
     checkpoint: emptyDatabase,
-    snapshots: new Map(),
+    snapshots,
   };
 };
 

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
+import { isFullSize } from '#test/support/full-size.ts';
 import { runSeed } from './simulation.ts';
 import { type Counts, createCounts } from './world.ts';
 
@@ -49,6 +50,20 @@ test(`the cluster stays safe and recovers for ${seedCount} fixed seeds`, () => {
     for (const name of names) totals[name] += counts[name];
   }
   for (const name of names) assert.ok(totals[name] > 0, `some seed has ${name}`);
+});
+
+test('a cluster that begins with a snapshot stays safe and recovers', () => {
+  const variants = [
+    ['--upgrade', { workload: 'raft', switchesFormat: true }],
+    ['--sequencer', { workload: 'sequencer' }],
+  ] as const;
+  for (let seed = 1; seed <= (isFullSize ? 300 : 10); seed += 1) {
+    for (const [flag, variant] of variants) {
+      const run = { ...variant, seed, steps, trace: false, beginsWithSnapshot: true };
+      const replay = `replay: npm run sim -- ${flag} --snapshot --seeds 1 --from ${seed}`;
+      assert.equal(runSeed(run).failure, undefined, replay);
+    }
+  }
 });
 
 /** The first seed, derived from the commit hash. Fixed outside a checkout. */

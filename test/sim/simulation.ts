@@ -1,7 +1,10 @@
 // One deterministic run of real Raft cores in a simulated environment. A phase with faults is
 // followed by one without, in which the cluster must recover.
 import { InvariantError } from '#base/invariant.ts';
+import { dataFormat } from '#base/version.ts';
+import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
+import { noClusterRecord } from '#protocol/member.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
 import { createRandom, type Random } from '../raft/random.ts';
 import { createChecks, SimulationFailure } from './checks.ts';
@@ -13,7 +16,14 @@ import { checkLeadership } from './leadership-check.ts';
 import { createSimClients, type Workload } from './sim-clients.ts';
 import type { DiskOptions } from './sim-disk.ts';
 import { createSimNetwork } from './sim-network.ts';
-import { createSimNode, diskOf, isIntact, type SimNode, start } from './sim-node.ts';
+import {
+  createSimNode,
+  diskOf,
+  type FirstEntry,
+  isIntact,
+  type SimNode,
+  start,
+} from './sim-node.ts';
 import { restartLater, startFaults } from './sim-operator.ts';
 import { SlowFaults } from './slow-faults.ts';
 import { type Counts, createCounts, type World } from './world.ts';
@@ -32,6 +42,8 @@ export interface RunOptions {
   readonly acceptsAnyStoreId?: boolean;
   /** Starts on the old release, and upgrades to the next data format. See data-format.ts. */
   readonly switchesFormat?: boolean;
+  /** The first entry is a snapshot, as in a cluster that is created from a backup. */
+  readonly beginsWithSnapshot?: boolean;
   /** For `sequencer`: begins with leadership-check.ts, and then adds slow faults to the others. */
   readonly hasSlowFaults?: boolean;
 }
@@ -57,7 +69,7 @@ const namesFor = (count: number): string[] =>
   Array.from({ length: count }, (_, position) => `n${position + 1}`);
 
 /** The first log entry and the hard state of the bootstrap node. */
-const bootstrapState = (voters: readonly string[]) => {
+const bootstrapState = (voters: readonly string[], isSnapshot: boolean): FirstEntry => {
   const membership = membershipFrom({
     voters,
     votersOutgoing: [],
@@ -65,25 +77,30 @@ const bootstrapState = (voters: readonly string[]) => {
     learnersNext: [],
     autoLeave: false,
   });
-  const data = configurationCodec.encode({ membership, context: new Uint8Array(0) });
+  const context = isSnapshot
+    ? encodeClusterRecord({ ...noClusterRecord, dataFormat })
+    : new Uint8Array(0);
+  const data = configurationCodec.encode({ membership, context });
   const first = { index: logIndex(1), term: term(1) };
   return {
+    isSnapshot,
     entry: { ...first, kind: 'configuration', data },
     hardState: { term: first.term, votedFor: undefined, commitIndex: logIndex(0) },
-  } as const;
+  };
 };
 
-const createNodes = (random: Random, options: DiskOptions): SimNode[] => {
+const createNodes = (random: Random, options: DiskOptions, isSnapshot: boolean): SimNode[] => {
   const voters = namesFor(random.pick([3, 5, 5, 5, 1, 2, 4]));
   const names = namesFor(voters.length + 2);
   return names.map((name) =>
-    createSimNode(name, options, name === 'n1' ? bootstrapState(voters) : undefined),
+    createSimNode(name, options, name === 'n1' ? bootstrapState(voters, isSnapshot) : undefined),
   );
 };
 
 /** Runs one seed. */
 export const runSeed = (options: RunOptions): RunResult => {
   const { seed, steps, trace, acceptsAnyStoreId = false, hasSlowFaults = false } = options;
+  const { beginsWithSnapshot = false } = options;
   const timeline: string[] = [];
   const counts = createCounts();
   const random = createRandom(seed);
@@ -100,12 +117,12 @@ export const runSeed = (options: RunOptions): RunResult => {
     registry: new EntryRegistry(),
     now: () => queue.now,
   };
-  const nodes = createNodes(createRandom(seed ^ 0x5eed), diskOptions);
+  const nodes = createNodes(createRandom(seed ^ 0x5eed), diskOptions, beginsWithSnapshot);
   const nodeOf = (id: string): SimNode | undefined => nodes.find((sim) => sim.id === id);
   const checks = createChecks((id) => {
     const sim = nodeOf(id);
     return sim === undefined ? undefined : diskOf(sim);
-  });
+  }, beginsWithSnapshot);
   const world: World = {
     random,
     queue,
@@ -145,6 +162,7 @@ export const runSeed = (options: RunOptions): RunResult => {
   try {
     const { profile } = world;
     if (hasSlowFaults) world.profile = noFaults;
+    if (beginsWithSnapshot) world.formats?.beginWithSnapshot();
     for (const sim of nodes) start(world, sim);
     clients.start(world);
     if (hasSlowFaults) {

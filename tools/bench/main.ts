@@ -30,7 +30,7 @@ import { type ImportOptions, imports } from './imports.ts';
 import { migrations } from './migrations.ts';
 import { copyWithProbe, type ProbeOptions, takeReports } from './probe.ts';
 import { cpuMicrosecondsOf, memoryMiBOf } from './process-tree.ts';
-import { measureRebuild } from './rebuild.ts';
+import { createDatabase, measureRecovery, type RecoveryCost } from './recovery.ts';
 import { median } from './timing.ts';
 import { addUsers } from './users.ts';
 import { measureVectors } from './vectors.ts';
@@ -329,13 +329,27 @@ const importing = async (options: ImportOptions & Pick<Options, 'commit'>): Prom
   }
 };
 
-const rebuild = async (options: { megabytes: number; commit?: string }): Promise<void> => {
-  const { name, programs } = await namedBuild(options.commit);
-  const main = join(programs, 'src/cli/main.js');
-  const cost = await measureRebuild(main, directory, options.megabytes);
-  printHeadings('Rebuild', 'MB', 'Takes (s)', 'CPU (s)', 'Disk (MB)', 'Largest node (MiB)');
-  const { databaseBytes, seconds, cpuSeconds, diskBytes, memoryMiB } = cost;
-  printRow(name, databaseBytes / 1e6, seconds, cpuSeconds, diskBytes / 1e6, memoryMiB);
+const recovery = async (options: { megabytes: number; commit?: string }): Promise<void> => {
+  const { memory: memoryMiB } = program.opts<{ memory?: number }>();
+  const database = join(directory, 'source.sqlite');
+  createDatabase(database, options.megabytes);
+  let others: readonly RecoveryCost[] = [];
+  for (const commit of new Set([options.commit, undefined])) {
+    const { name, programs } = await namedBuild(commit);
+    const main = join(programs, 'src/cli/main.js');
+    const run = { program: main, database, directory: join(directory, 'store'), memoryMiB };
+    const costs = await measureRecovery(run);
+    const figures = ['Takes (s)', 'CPU (s)', 'Writes stop (s)', 'Disk (MB)', 'Memory (MiB)'];
+    printHeadings(name, ...figures, 'Time ratio', 'CPU ratio');
+    for (const [at, cost] of costs.entries()) {
+      const times = [cost.seconds, cost.cpuSeconds, cost.pauseSeconds].map((one) => one.toFixed(1));
+      const ratios = (['seconds', 'cpuSeconds'] as const).map((key) =>
+        ratio(cost[key], others[at]?.[key]),
+      );
+      printRow(cost.name, ...times, cost.diskBytes / 1e6, cost.memoryMiB, ...ratios);
+    }
+    others = costs;
+  }
 };
 
 const users = async ({ seconds, only }: Pick<Options, 'seconds' | 'only'>): Promise<void> => {
@@ -425,11 +439,11 @@ program
   .option('--only <regex>', 'run the imports whose names match', '')
   .action(importing);
 program
-  .command('rebuild')
-  .description('time, disk and memory until three new nodes have restored a store and take writes')
+  .command('recovery')
+  .description('a load, a backup, a drill, an undo, replacing a node and a rebuild, on three nodes')
   .option('--megabytes <n>', 'size of the database', Number, 1000)
-  .option('--commit <commit>', 'measure this commit instead')
-  .action(rebuild);
+  .option('--commit <commit>', 'compare with this commit')
+  .action(recovery);
 program
   .command('users')
   .description('small reads by 1, 5 and 50 active users, on one node')

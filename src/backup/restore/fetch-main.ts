@@ -15,9 +15,10 @@ import { runUndo, type UndoChoice } from '#backup/undo/run-undo.ts';
 import { CodedError, describeFailure } from '#base/errors.ts';
 import { systemEffects } from '#base/io/effects.ts';
 import { openStream } from '#base/io/file-streams.ts';
-import { openUnlinked, type UnlinkedFile } from '#base/io/large-file.ts';
-import { type ChunkRange, cancellable, readRange, serveJob, toJobError } from '#base/ipc/job.ts';
-import { newBackupPath } from '#db/backup/backup-path.ts';
+import { cancellable, serveJob, toJobError } from '#base/ipc/job.ts';
+import { newBackupPath, removeBackupFile } from '#db/backup/backup-path.ts';
+import type { DatabaseOwner } from '#db/load/first-snapshot.ts';
+import { syncFile } from '#db/storage/database-files.ts';
 import {
   type ReplayOptions,
   type RestoredDatabase,
@@ -47,9 +48,6 @@ export interface RestoreFileInfo {
   readonly index?: number;
   /** For a store; see `RestoredDatabase`. */
   readonly otherEngines?: readonly string[];
-  /** The size and hexadecimal digest of the file to replicate. */
-  readonly bytes: number;
-  readonly digest: string;
   /** The tables whose indexes did not match them, and were rebuilt. */
   readonly rebuiltTables: readonly string[];
 }
@@ -71,7 +69,8 @@ const patience: Patience = {
   limitMs: commandPatienceMs,
   onWait: (message) => parent.waiting(message),
 };
-let prepared: UnlinkedFile | undefined;
+/** The file of `fetch`. It is removed at the exit, unless the node has moved it. */
+let preparedPath: string | undefined;
 
 /** `path` is an unused name in a private directory. */
 interface ReplayRequest {
@@ -140,7 +139,7 @@ const fetchFor = async (
   origin: BackupOrigin,
   path: string,
   signal: AbortSignal,
-): Promise<Omit<RestoreFileInfo, 'bytes' | 'digest' | 'rebuiltTables'>> => {
+): Promise<Omit<RestoreFileInfo, 'rebuiltTables'>> => {
   if (origin.kind === 'file') {
     await requireCompleteFile(origin.path);
     const { stream } = await openStream(origin.path);
@@ -160,18 +159,31 @@ const fetchFor = async (
   return { name, index, otherEngines };
 };
 
-/** Fetches the backup and builds the database file to replicate. */
+interface FetchRequest {
+  /** The node's data directory. */
+  readonly directory: string;
+  readonly origin: BackupOrigin;
+  readonly owner: DatabaseOwner;
+}
+
+/** Fetches the backup, and leaves the first snapshot of a cluster at `path`, synced. */
 const prepareFile = async (
-  { directory, origin }: { directory: string; origin: BackupOrigin },
+  { directory, origin, owner }: FetchRequest,
   signal: AbortSignal,
-): Promise<RestoreFileInfo> => {
+): Promise<RestoreFileInfo & { readonly path: string }> => {
   const path = newBackupPath({ dataDirectory: directory, ...systemEffects });
-  await using job = confinedSqlite(signal)({ directory: `${path}.convert` });
-  const content = await fetchFor(job, origin, path, signal);
-  const converted = await job.calls.convert(job.path);
-  await job.moveResult(path);
-  prepared = openUnlinked(path, files);
-  return { ...content, ...converted, bytes: prepared.bytes };
+  preparedPath = path;
+  await using converter = confinedSqlite(signal)({ directory: `${path}.convert` });
+  const source = await fetchFor(converter, origin, path, signal);
+  const rebuiltTables = await converter.calls.convert(converter.path);
+  await converter.moveResult(path);
+  // The backup may have taken over the process that converted it, so another checks the result.
+  await using checker = confinedSqlite(signal)({ directory: `${path}.check` });
+  files.rename(path, checker.path);
+  await checker.calls.makeFirstSnapshot({ path: checker.path, owner });
+  await checker.moveResult(path);
+  syncFile(path, files);
+  return { ...source, rebuiltTables, path };
 };
 
 const service = {
@@ -183,9 +195,8 @@ const service = {
       announceCluster(open, cluster, systemEffects.clock.wallMs()),
     ),
 
-  /** For a node: prepares the file that `read` returns. */
+  /** For a node that creates a cluster from a backup. */
   fetch: cancellable(prepareFile),
-  read: (range: ChunkRange) => readRange(prepared, range),
 
   /** For commands. */
   restore: cancellable(restore),
@@ -195,5 +206,5 @@ const service = {
 
 export type FetchService = typeof service;
 
-const channel = serveJob(service, () => prepared?.close());
+const channel = serveJob(service, () => preparedPath && removeBackupFile(preparedPath, files));
 const parent = channel.notifier<FetchEvents>();

@@ -2,31 +2,25 @@
 // SQLite checks a database, which takes longer than the download.
 import type { RestoreProgress } from './replay.ts';
 
-/** `replicating`: the bytes that a node has put into the log. */
-export type RestoreStep = Omit<RestoreProgress, 'phase'> & {
-  readonly phase: RestoreProgress['phase'] | 'replicating';
-};
-
 const barWidth = 30;
 
-const units: Readonly<Record<RestoreStep['phase'], string>> = {
+const units: Readonly<Record<RestoreProgress['phase'], string>> = {
   searching: 'segments',
   downloading: 'bytes',
   replaying: 'entries',
-  replicating: 'bytes',
 };
 
 export class ProgressReporter {
   readonly #startMs = performance.now();
   readonly #timer: NodeJS.Timeout;
-  #last: RestoreStep | undefined;
+  #last: RestoreProgress | undefined;
 
   /** Calls `report` with one line of text at each interval, until it is disposed. */
   constructor(intervalMs: number, report: (line: string) => void) {
     this.#timer = setInterval(() => report(this.line), intervalMs);
   }
 
-  readonly update = (step: RestoreStep): void => {
+  readonly update = (step: RestoreProgress): void => {
     this.#last = step;
   };
 
@@ -40,10 +34,10 @@ export class ProgressReporter {
   }
 }
 
-const describeStep = (step: RestoreStep | undefined): string => {
+const describeStep = (step: RestoreProgress | undefined): string => {
   if (step === undefined) return 'reading the backup';
   const { phase, done, total } = step;
-  if (done >= total) return `${phase === 'replicating' ? 'installing' : 'verifying'} the database`;
+  if (done >= total) return 'verifying the database';
   const bar = '#'.repeat(Math.floor((done / total) * barWidth)).padEnd(barWidth);
   return `${phase} [${bar}] ${Math.floor((done / total) * 100)}% of ${total} ${units[phase]}`;
 };

@@ -1,4 +1,5 @@
 // All that backups, restores and drills do with SQLite. It needs no store, key or socket.
+
 import { dirname } from 'node:path';
 import type { UndoRequest } from '#backup/undo/report.ts';
 import { UndoRecorder } from '#backup/undo/undo-recorder.ts';
@@ -11,6 +12,7 @@ import { checkBackupFile, verifyBackupFile } from '#db/backup/backup-state.ts';
 import { writeVerifiedCopy } from '#db/backup/verified-copy.ts';
 import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
 import { convertFile } from '#db/load/convert-file.ts';
+import { type DatabaseOwner, makeFirstSnapshot } from '#db/load/first-snapshot.ts';
 import { lastLoadId } from '#db/load/load-store.ts';
 import { copiesOnDisk } from '#db/load/upload.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
@@ -99,14 +101,18 @@ export const createSqliteService = (effects: NodeEffects) => {
       return writeScript(path, recorder, effects);
     },
 
-    /** Replaces a database by the file that a load replicates. The digest is hexadecimal. */
-    convert: (path: string) => {
+    /** Converts a database in place, as a load does. Returns the tables with rebuilt indexes. */
+    convert: (path: string): readonly string[] => {
       requireDiskSpace(dirname(path), (copiesOnDisk - 1) * fileBytes(path, files), files);
       const converted = `${path}.converted`;
-      const { digest, rebuiltTables } = convertFile(path, converted, files, false);
+      const { rebuiltTables } = convertFile(path, converted, files, false);
       files.rename(converted, path);
-      return { digest, rebuiltTables };
+      return rebuiltTables;
     },
+
+    /** As {@link makeFirstSnapshot}. */
+    makeFirstSnapshot: ({ path, owner }: { path: string; owner: DatabaseOwner }): void =>
+      makeFirstSnapshot(path, owner, Math.floor(clock.wallMs()), files),
 
     /**
      * Runs the checks of a load. Returns the tables whose indexes it would rebuild.

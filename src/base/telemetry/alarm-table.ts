@@ -109,7 +109,7 @@ const table = {
   },
   rebuild_failed: {
     severity: 'page',
-    action: 'Fix the reason in the message. The restore is retried.',
+    action: 'A cluster that starts from a backup cannot go on. Follow the advice in the message.',
     guide: 'docs/guides/rebuilding.md',
   },
   audit_failed: {

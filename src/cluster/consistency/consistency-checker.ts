@@ -45,6 +45,8 @@ export interface ConsistencyCheckerOptions {
   readonly directory: string;
   /** Hours between content checks; 0 runs them only on request. */
   readonly checkHours: number;
+  /** Writes wait for the cluster's first backup, which a content check would slow down. */
+  readonly isStarting: () => boolean;
   readonly raft: Raft;
   readonly raftLog: DurableLog;
   readonly driver: RaftDriver;
@@ -341,7 +343,7 @@ export class ConsistencyChecker {
     const { self, raft, transport } = this.#options;
     const voters = this.#voters;
     const copyIndex = this.witnesses.unconfirmedIndex(voters);
-    if (copyIndex === undefined || this.hasDiverged) return;
+    if (copyIndex === undefined || this.hasDiverged || this.#options.isStarting()) return;
     const index = Math.max(copyIndex, raft.commitIndex - checkLagEntriesMax);
     const isReady = (name: string): boolean =>
       name === self

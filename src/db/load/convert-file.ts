@@ -1,9 +1,7 @@
 // Turns an untrusted database file into the file that is replicated: validated, vacuumed, in UTF-8
 // with the standard page size, and without Stockade's internal tables. Runs in the load process.
 
-import { createHash } from 'node:crypto';
 import type { FileSystem } from '#base/io/file-system.ts';
-import { readChunks } from '#base/io/large-file.ts';
 import { singleQuotedSchema } from '#db/authorizer/double-quoted.ts';
 import { compactCopy } from '#db/backup/compact-copy.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
@@ -37,9 +35,6 @@ import { createCounters, declareVirtualTables } from './run-script.ts';
 const headerBytes = 100;
 const pageBytes = 4096;
 
-/** The chunk size for reading and hashing. */
-const hashChunkBytes = 1024 * 1024;
-
 /** A file to replicate. */
 export interface ConvertedFile {
   readonly bytes: number;
@@ -62,7 +57,7 @@ export const convertFile = (
   to: string,
   files: FileSystem,
   isOwn = false,
-): ConvertedFile => {
+): Pick<ConvertedFile, 'rebuiltTables'> => {
   normalizeHeader(from, files);
   const needsStatistics = !isOwn && withFileErrors(() => hasStatistics(from));
   withFileErrors(() => convertQuotes(from));
@@ -72,7 +67,7 @@ export const convertFile = (
   checkFile(to, files, false);
   const rebuiltTables = withFileErrors(() => rebuildIndexes(to, !isOwn));
   if (needsStatistics) withFileErrors(() => withFunctions(to, false, gatherStatistics));
-  return { ...hashFile(to, files), rebuiltTables };
+  return { rebuiltTables };
 };
 
 /** Drops trailing bytes, and clears WAL mode because no WAL comes with an upload. */
@@ -249,12 +244,4 @@ const withFunctions = <Result>(
   using _functions = defineDeterministicFunctions(engine);
   applySettings(engine, readerSettings);
   return work(engine);
-};
-
-const hashFile = (path: string, files: FileSystem): Omit<ConvertedFile, 'rebuiltTables'> => {
-  using file = files.open(path, 'read');
-  const { bytes } = file.status();
-  const hash = createHash('sha256');
-  for (const chunk of readChunks(file, bytes, hashChunkBytes)) hash.update(chunk);
-  return { bytes, digest: hash.digest('hex') };
 };

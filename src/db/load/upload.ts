@@ -8,6 +8,7 @@ import { dropFile, readChunks, withPeriodicSync } from '#base/io/large-file.ts';
 import type { FileEffects } from '#base/io/write-file-atomically.ts';
 import { indexLiteralsOf } from '#db/authorizer/authorizer.ts';
 import { removeBackupFile } from '#db/backup/backup-path.ts';
+import { sha256Of } from '#db/backup/compression.ts';
 import { copyDatabase } from '#db/snapshot/copy-database.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
@@ -205,7 +206,8 @@ export class Upload {
     this.#unlink();
     dropFile(source);
     dropFile(this.#input);
-    return converted;
+    const { bytes } = this.#output.status();
+    return { ...converted, bytes, digest: sha256Of(this.#output, bytes) };
   }
 
   #unlink(): void {

@@ -134,7 +134,7 @@ export class ApiServerBackend implements Backend {
     if (push.generation !== this.view.generation) this.#readers.renew();
     this.view = { ...push, name: this.view.name };
     this.#viewAtMs = this.#nowMs() - (machineNowMs - push.atMs);
-    this.#gate.update(push.catchingUp);
+    this.#gate.update(push.catchingUp, push.appliedIndex === 0);
     for (const { index, resolve } of this.#indexWaiters)
       if (index <= push.appliedIndex) resolve(true);
   }

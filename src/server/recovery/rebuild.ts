@@ -1,182 +1,177 @@
-// Starts a new cluster from the newest state of its own backup store (`backup.auto.rebuild`). The
-// node that creates the cluster chooses that state, and puts the choice into the first log entry.
-// Any leader can then restore it, and no node accepts a write until the store has a backup of the
-// new cluster. A cluster that dies earlier has no data of its own, and the next one ignores it.
+// What is left to do once a cluster has been created from a backup (create-from-backup.ts).
+//
+// With `backup.auto.rebuild`, no node accepts a write until the store has a backup of the new
+// cluster. A cluster that dies earlier has no data of its own, and the next one ignores it.
 
-import { setTimeout as sleep } from 'node:timers/promises';
-import type { BackupOrigin } from '#backup/restore/fetch-main.ts';
-import { type RestoreSource, startFetchJob } from '#backup/restore/fetch-process.ts';
-import { readStoreSettings } from '#backup/store/open-store.ts';
-import { CodedError, describeFailure, toCodedError } from '#base/errors.ts';
-import type { NodeEffects } from '#base/io/effects.ts';
-import type { FileReader } from '#base/io/file-system.ts';
-import { pollUntil } from '#base/io/timers.ts';
+import { CodedError } from '#base/errors.ts';
 import type { Alarms } from '#base/telemetry/alarms.ts';
 import type { Logger } from '#base/telemetry/logger.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import type { RecordChanges } from '#cluster/membership/record-changes.ts';
 import type { NodeConfig } from '#config/config.ts';
-import type { ArchiveOrigin, ArchivePosition } from '#protocol/member.ts';
-import { fetchBackup, type RestoreContext, replicateBackup } from './restore-load.ts';
+import { encodeCommand } from '#protocol/command-codec.ts';
+import { renderBits } from '#protocol/outcome.ts';
+import type { Raft } from '#raft/raft.ts';
+import { logIndex } from '#raft/types.ts';
+import type { ApplyFeed } from '#replication/apply-feed.ts';
+import type { LeaderTasks } from '#replication/leader-tasks.ts';
+import type { DurableLog } from '#replication/raft-log/durable-log.ts';
+import type { Transport } from '#replication/transport/transport.ts';
+import type { WritePath } from '#replication/write-path.ts';
 
 const pollMs = 100;
 const retryMs = 2000;
-const clusterIdBytes = 4;
+/** Longer than a restart of the creator takes. */
+const creatorWaitMs = 10_000;
+const scanBytesMax = 64 * 1024;
 
-interface NodeOptions {
+/** The first entry of a leader. Once it is applied, a majority has what the cluster began with. */
+export const confirmingIndex = 2;
+
+const startAgain = 'see "If the first node is lost" in docs/guides/rebuilding.md';
+
+/** Whether the settings have a new cluster begin with a backup. */
+export const startsFromBackup = ({ backup, restore }: NodeConfig): boolean =>
+  backup.auto.rebuild || (restore.auto.file ?? restore.auto.store) !== undefined;
+
+/** The path of the store file. @throws CodedError `config_invalid` */
+export const backupStoreOf = ({ backup }: NodeConfig): string => {
+  if (backup.auto.store !== undefined) return backup.auto.store;
+  throw new CodedError('config_invalid', 'this node has no backup.auto.store', {
+    hint: 'Give every voter the same backup settings.',
+  });
+};
+
+export interface RebuildOptions {
   readonly config: NodeConfig;
-  readonly storeFile: FileReader;
-  readonly effects: NodeEffects;
+  readonly raft: Pick<Raft, 'softState' | 'lastIndex' | 'termAt'>;
+  readonly raftLog: Pick<DurableLog, 'read'>;
+  readonly feed: Pick<ApplyFeed, 'appliedIndex' | 'schemaIndex'>;
+  /** Used directly, because the node may refuse other writes. */
+  readonly writes: Pick<WritePath, 'submit'>;
+  readonly members: Pick<Members, 'latest' | 'committed'>;
+  readonly records: Pick<RecordChanges, 'edit'>;
+  readonly transport: Pick<Transport, 'isUp'>;
+  /** Whether the store has this cluster's record and a backup. */
+  readonly isRecorded: () => boolean;
+  readonly tasks: LeaderTasks;
+  readonly alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly log: Logger;
 }
 
-/** What the node that creates a cluster has chosen. */
-export interface RebuildPlan {
-  readonly origin: ArchiveOrigin;
-  /** The predecessor's database, unless the store is empty. */
-  readonly source: RestoreSource | undefined;
-}
-
-/**
- * Finds, fetches and verifies the newest state, and announces the new cluster in the store.
- *
- * @throws CodedError unless the store is empty or that state is usable; nothing was created
- */
-export const planRebuild = async (options: NodeOptions): Promise<RebuildPlan> => {
-  const { effects, log } = options;
-  const store = storeOf(options);
-  using cleanUp = new DisposableStack();
-  const job = startFetchJob({ waiting: (message) => log.warn(message) });
-  cleanUp.defer(job.release);
-  const predecessor = await job.calls.findPredecessor({ store });
-  // The ID in the certificates may also be that of the predecessor, or of a copy.
-  const cluster = Buffer.from(effects.random.bytes(clusterIdBytes)).toString('hex');
-  if (predecessor === undefined) log.info({ cluster }, 'the store is empty: starting without data');
-  else log.info({ cluster, predecessor }, 'rebuilding the cluster from its store');
-  using onFailure = new DisposableStack();
-  const source = predecessor && (await fetchState(options, predecessor).catch(refuseStart));
-  onFailure.defer(() => source?.release());
-  await job.calls.announce({ store, cluster });
-  onFailure.move();
-  return { origin: { cluster, isStarting: true, ...(predecessor && { predecessor }) }, source };
-};
-
-const refuseStart = (thrown: unknown): never => {
-  const { code, message, details } = toCodedError(thrown);
-  throw new CodedError(code, `the newest state in the store cannot be restored: ${message}`, {
-    hint: `If that cannot be repaired, start with an empty store and use stockade restore. ${details.hint ?? ''}`,
-  });
-};
-
-const noStoreError = (): CodedError =>
-  new CodedError('config_invalid', 'this node has no backup.auto.store', {
-    hint: 'Give every voter the same backup settings.',
-  });
-
-const storeOf = ({ config, storeFile }: NodeOptions) => {
-  const { store } = config.backup.auto;
-  if (store === undefined) throw noStoreError();
-  return readStoreSettings(store, storeFile);
-};
-
-const fetchState = (options: NodeOptions, { cluster, timeline, index }: ArchivePosition) => {
-  const target = { cluster, timeline, before: index + 1 };
-  const origin: BackupOrigin = { kind: 'store', store: storeOf(options), target };
-  return fetchBackup(options.config.node.data, origin, options.log);
-};
-
-export interface RebuildOptions extends NodeOptions, RestoreContext {
-  readonly source: RestoreSource | undefined;
-  readonly members: Pick<Members, 'latest' | 'committed'>;
-  readonly records: Pick<RecordChanges, 'edit'>;
-  /** Whether the store has this cluster's record and a backup. */
-  readonly isRecorded: () => boolean;
-  readonly alarms: Alarms;
-}
-
-/** Completes a rebuild whenever this node leads. It does nothing in any other cluster. */
+/** Maintains the alarm `rebuild_failed`. It does nothing in a cluster that began otherwise. */
 export class Rebuild {
   readonly #options: RebuildOptions;
-  #source: RestoreSource | undefined;
-  #stopped = false;
 
   constructor(options: RebuildOptions) {
+    const { config, raft, feed, tasks, alarms } = options;
     this.#options = options;
-    this.#source = options.source;
+    tasks.add({
+      mayRun: () => raft.softState.role === 'leader',
+      isReady: () => raft.termAt(feed.appliedIndex) === raft.softState.term,
+      run: () => this.#lead(),
+      retry: { firstMs: retryMs },
+      failure: 'the cluster is not rebuilt yet',
+      alarms: ['rebuild_failed'],
+    });
+    if (!startsFromBackup(config) || raft.lastIndex > 0) return;
+    tasks.add({
+      mayRun: () => this.#hasLostCreator,
+      firstDelayMs: creatorWaitMs,
+      run: () => {
+        alarms.raise(
+          'rebuild_failed',
+          `this node has no data yet, and no leader that could send it. Start the node that created the cluster. If that is lost for good, and all other nodes have this alarm, start them again with empty data directories; ${startAgain}`,
+        );
+        return Infinity;
+      },
+      failure: 'the creator of the cluster cannot be watched',
+      alarms: ['rebuild_failed'],
+    });
   }
 
-  /** The database does not have the predecessor's data yet. */
+  /** The database may lack what the cluster began with, or a majority may. */
   get isLoading(): boolean {
-    return this.#origin?.predecessor !== undefined && this.#options.feed.schemaIndex === 0;
+    return this.#options.feed.appliedIndex < confirmingIndex || this.#lacksPredecessor;
   }
 
   /** While this is true, the node is not ready and accepts no writes. */
   get isPending(): boolean {
-    const { committed } = this.#options.members;
-    return this.isLoading || this.#isStarting || committed.origin?.isStarting === true;
-  }
-
-  /** Never rejects. */
-  async run(): Promise<void> {
-    const { members, leadership, alarms } = this.#options;
-    while (!this.#stopped && (this.isPending || members.latest.record.members.length === 0)) {
-      try {
-        if (leadership.isLeader && this.#isStarting) await this.#step();
-        alarms.clear('rebuild_failed');
-        await sleep(pollMs);
-      } catch (thrown) {
-        if (this.#stopped) break;
-        const text = `the cluster is not rebuilt yet: ${describeFailure(thrown)}`;
-        if (leadership.isLeader) alarms.raise('rebuild_failed', text);
-        await sleep(retryMs);
-      }
-    }
-    alarms.clear('rebuild_failed');
-    this.#release();
-  }
-
-  stop(): void {
-    this.#stopped = true;
-    this.#release();
-  }
-
-  get #origin(): ArchiveOrigin | undefined {
-    return this.#options.members.latest.record.origin;
+    const { members, feed } = this.#options;
+    if (this.#isStarting || members.committed.origin?.isStarting === true) return true;
+    return this.#hasFirstSchema && feed.appliedIndex < confirmingIndex;
   }
 
   get #isStarting(): boolean {
-    return this.#origin?.isStarting === true;
+    return this.#options.members.latest.record.origin?.isStarting === true;
   }
 
-  async #step(): Promise<void> {
-    const { leadership, writes, records, isRecorded, log } = this.#options;
-    const predecessor = this.#origin?.predecessor;
-    if (predecessor !== undefined && this.isLoading) {
-      this.#source ??= await fetchState(this.#options, predecessor);
-      // A leader's latest record is never out of date, but its database may be.
-      const isWanted = (): boolean => !this.#stopped && leadership.isLeader && this.#isStarting;
-      await replicateBackup(this.#source, writes, isWanted, log).catch((error: unknown) => {
-        // The process that holds the file has exited.
-        if (toCodedError(error).code === 'storage_failed') this.#release();
-        throw error;
-      });
-      this.#release();
-      // The reply may come before the database reports the change.
-      await pollUntil(() => !this.isLoading || this.#stopped, retryMs, this.#options.effects.clock);
-      return;
+  /** Only a snapshot can bring a schema with entry 1. */
+  get #hasFirstSchema(): boolean {
+    return this.#options.feed.schemaIndex === 1;
+  }
+
+  /** Up to release 1.5, a leader sent the predecessor's data through the log. */
+  get #lacksPredecessor(): boolean {
+    const { members, feed } = this.#options;
+    return members.latest.record.origin?.predecessor !== undefined && feed.schemaIndex === 0;
+  }
+
+  get #hasLostCreator(): boolean {
+    const { config, raft, transport } = this.#options;
+    const { term, leader } = raft.softState;
+    // Other nodes may start while the creator still fetches the backup.
+    const hasMetCreator = term > 0 || config.cluster.bootstrapExpect > 0;
+    return raft.lastIndex === 0 && hasMetCreator && !(leader && transport.isUp(leader));
+  }
+
+  /** Returns the delay until the next run. */
+  async #lead(): Promise<number> {
+    const { config, records, isRecorded, alarms, log } = this.#options;
+    if (this.#lacksPredecessor) {
+      throw new CodedError(
+        'not_ready',
+        'an earlier release began it, and has not loaded the data',
+        {
+          hint: `Let a node of that release lead, or start all nodes with empty data directories; ${startAgain}.`,
+        },
+      );
     }
-    // Without a store, the first backup would never come.
-    if (this.#options.config.backup.auto.store === undefined) throw noStoreError();
-    if (!isRecorded()) return;
-    await records.edit(({ origin, ...record }) => ({
-      ...record,
-      ...(origin && { origin: { ...origin, isStarting: false } }),
-    }));
-    log.info('the store has a backup of the new cluster, which now accepts writes');
+    if (this.#hasFirstSchema) await this.#ensureWrite();
+    if (this.#isStarting) {
+      // Without a store, the first backup would never come.
+      backupStoreOf(config);
+      if (isRecorded()) {
+        await records.edit(({ origin, ...record }) => ({
+          ...record,
+          ...(origin && { origin: { ...origin, isStarting: false } }),
+        }));
+        log.info('the store has a backup of the new cluster, which now accepts writes');
+      }
+    }
+    alarms.clear('rebuild_failed');
+    return this.#isStarting ? pollMs : Infinity;
   }
 
-  #release(): void {
-    this.#source?.release();
-    this.#source = undefined;
+  /**
+   * Only entry 1 or a write proves that an archive is this cluster's (backup/forks/compare-log.ts).
+   * With neither, an idle cluster would begin a timeline, and take a backup, at each start.
+   */
+  async #ensureWrite(): Promise<void> {
+    const { raftLog, feed, writes } = this.#options;
+    const entries = await raftLog.read(logIndex(confirmingIndex), scanBytesMax);
+    if (entries.length === 0 || entries.some(({ kind }) => kind === 'command')) return;
+    const sender = { user: '', requestId: '' };
+    const command = encodeCommand({
+      ...sender,
+      texts: [],
+      statements: [],
+      transaction: false,
+      changesSchema: false,
+      schemaIndex: feed.schemaIndex,
+    });
+    const limits = { long: true, deadlineMs: Number.POSITIVE_INFINITY };
+    const reply = await writes.submit({ ...sender, ...limits, command, render: renderBits.wanted });
+    if (reply.kind === 'refused') throw new CodedError(reply.code, reply.message);
   }
 }

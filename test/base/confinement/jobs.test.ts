@@ -12,7 +12,7 @@ import { type TestContext, test } from 'node:test';
 import { openBackup } from '#backup/backup-process.ts';
 import type { DrillService } from '#backup/drill/drill-main.ts';
 import { openLoad } from '#backup/load/load-process.ts';
-import { openRestoreSource } from '#backup/restore/fetch-process.ts';
+import { startFetchJob } from '#backup/restore/fetch-process.ts';
 import type { ScheduledService } from '#backup/scheduled/scheduled-main.ts';
 import { credentialEnvironment, readStoreSettings } from '#backup/store/open-store.ts';
 import { useConfinement } from '#base/confinement/support.ts';
@@ -25,7 +25,7 @@ import { verifyBackupFile } from '#cli/backups/verified-download.ts';
 import type { SenderService } from '#cluster/cdc/sender-main.ts';
 import { ReceiveProcess, type ReceiveProcessOptions } from '#cluster/snapshot/snapshot-receiver.ts';
 import { SnapshotSource } from '#cluster/snapshot/snapshot-sender.ts';
-import { ArchivedDatabase, cluster, startSqlite } from '#test/backup/support.ts';
+import { ArchivedDatabase, cluster, contentHashOf, startSqlite } from '#test/backup/support.ts';
 import { openSink } from '#test/cluster/cdc/sink.ts';
 import { configWith } from '#test/config/support.ts';
 import { extensionAt, needsCompiler } from '#test/db/extensions/support.ts';
@@ -166,16 +166,13 @@ test('BAK-09 a bug in SQLite gives a job only its input and output', needsCompil
     ],
     [
       'a restore into a node',
-      ['stockade-sqlite', 'stockade-sqlite'],
+      ['stockade-sqlite', 'stockade-sqlite', 'stockade-sqlite'],
       async () => {
         const from = { kind: 'store', store, target: { timeline: 1 } } as const;
-        const source = await openRestoreSource(directory, from, {
-          progress: () => undefined,
-          outdated: assert.fail,
-          waiting: assert.fail,
-        });
-        source.release();
-        assert.ok(source.info.bytes > 0);
+        using job = startFetchJob({ progress: () => undefined, outdated: assert.fail });
+        const owner = { cluster: 'another', foreignKeys: false };
+        const { path } = await job.calls.fetch({ directory, origin: from, owner });
+        assert.equal(contentHashOf(path), content);
       },
     ],
     [

@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { S3Server } from '#test/backup/store/s3-server.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { freePortBase, stockade } from '#test/e2e/support/cluster.ts';
+import { eventually, freePortBase, stockade } from '#test/e2e/support/cluster.ts';
 import { RunningCommand } from '#test/e2e/support/running-command.ts';
 
 test('a rebuilt node accepts no write before its first backup, so it may die', async (t) => {
@@ -76,6 +76,15 @@ test('a rebuilt node accepts no write before its first backup, so it may die', a
   assert.match(await third.sql('SELECT a FROM t'), /red kite/);
   assert.match(await third.sql("SELECT tbl || '=' || stat FROM sqlite_stat1"), /t=1/);
   await rebuilt.stop();
+
+  // It has had no write of a client, and still recognizes its timeline.
+  const idle = third.run();
+  await idle.waitForOutput(serving);
+  await eventually('the archive goes on', async () =>
+    /archived\s+[1-9]/.test((await stockade(['status', '--server', third.directory])).stdout),
+  );
+  assert.doesNotMatch([...server.objects.keys()].join(), /stockade-log-\w+-2-/);
+  await idle.stop();
 
   // From now on it needs no store to start, and the setting has no further effect.
   server.fault = () => 'drop';

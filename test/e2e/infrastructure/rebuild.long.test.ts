@@ -5,7 +5,6 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
-import { hasTitle, processTreeOf } from '#test/e2e/support/process-tree.ts';
 import type { RunningCommand } from '#test/e2e/support/running-command.ts';
 import { startEncryptedStore } from './encrypted-store.ts';
 import { requires } from './programs.ts';
@@ -61,25 +60,11 @@ test('a cluster rebuilds itself from S3', requires('age', 'weed'), async (t) => 
     await archive(1, 'INSERT INTO t VALUES(2)');
   });
 
-  await t.test('if the node that fetched the backup dies, another one restores it', async () => {
+  await t.test('if the node that fetched the backup dies, the others finish', async () => {
     await destroyAndStart();
     const [creator = assert.fail(), ...others] = running;
-    await creator.waitForOutput(/this node creates the cluster/);
-    for (const node of others) node.kill('SIGSTOP');
-    await creator.waitForOutput(/"msg":"role"/);
-    const helpers = processTreeOf(creator.pid).filter((pid) => hasTitle(pid, 'stockade-restore'));
-    for (const pid of helpers) process.kill(pid, 'SIGSTOP');
-    try {
-      for (const node of others) node.kill('SIGCONT');
-      for (const at of [1, 2]) {
-        await eventually('the node has the first entry', async () =>
-          /"commit_index":\s*[1-9]/.test(await nodes.request(at, '/status').catch(() => '')),
-        );
-        assert.match(await nodes.request(at, '/readyz'), /not ready/);
-      }
-    } finally {
-      for (const pid of [creator.pid, ...helpers]) process.kill(pid, 'SIGKILL');
-    }
+    await creator.waitForOutput(/snapshot sent/);
+    await creator.stop('SIGKILL');
     await untilServing(others);
     for (const at of [1, 2]) assert.equal(await rows(at), '1,2');
     await archive(1, 'INSERT INTO t VALUES(3)');

@@ -17,6 +17,8 @@ interface NodeResponse {
   readonly text: string;
 }
 
+type RunOptions = ConstructorParameters<typeof RunningCommand>[1];
+
 export class BootstrapNodes {
   readonly directory: string;
   readonly portBase: number;
@@ -76,18 +78,27 @@ export class BootstrapNodes {
   }
 
   /** Runs node `nodeIndex` as one of `expectedCount`. */
-  run(nodeIndex: number, expectedCount: number, extraArgs: readonly string[]): RunningCommand {
+  run(
+    nodeIndex: number,
+    expectedCount: number,
+    extraArgs: readonly string[],
+    options: RunOptions = {},
+  ): RunningCommand {
     const config = join(this.directoryOf(nodeIndex), 'node.yaml');
-    return this.runConfig(config, [
-      '--cluster.bootstrapExpect',
-      String(expectedCount),
-      ...extraArgs,
-    ]);
+    return this.runConfig(
+      config,
+      ['--cluster.bootstrapExpect', String(expectedCount), ...extraArgs],
+      options,
+    );
   }
 
   /** Runs a configuration, to be stopped with the others. */
-  runConfig(config: string, extraArgs: readonly string[]): RunningCommand {
-    const run = new RunningCommand(['run', '--config', config, ...extraArgs]);
+  runConfig(
+    config: string,
+    extraArgs: readonly string[],
+    options: RunOptions = {},
+  ): RunningCommand {
+    const run = new RunningCommand(['run', '--config', config, ...extraArgs], options);
     this.#running.push(run);
     return run;
   }
@@ -96,6 +107,11 @@ export class BootstrapNodes {
   async request(nodeIndex: number, path: string, body?: string, port?: number): Promise<string> {
     const targetPort = port ?? this.portBase + 10 * nodeIndex;
     return (await retryDuringElection(() => this.#requestOnce(targetPort, path, body))).text;
+  }
+
+  /** As {@link request}, without a retry. */
+  requestOnce(nodeIndex: number, path: string, body?: string): Promise<NodeResponse> {
+    return this.#requestOnce(this.portBase + 10 * nodeIndex, path, body);
   }
 
   #requestOnce(port: number, path: string, body?: string): Promise<NodeResponse> {

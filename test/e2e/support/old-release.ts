@@ -9,6 +9,9 @@ export const previousRelease = 'db35597674a6ed733cbeb8c9b4308b6d9c84325f';
 /** The commit of 1.5.0, the last release in which a DROP TABLE could delete child rows. */
 export const releaseWithCascadingDrop = 'db35597674a6ed733cbeb8c9b4308b6d9c84325f';
 
+/** The commit of 1.5.0, the last release that sent a new cluster's backup through the log. */
+export const releaseWithoutFirstSnapshot = 'db35597674a6ed733cbeb8c9b4308b6d9c84325f';
+
 /** The commit of 1.3.0, the last release without views, schema rights and audited reads. */
 export const releaseWithoutNewerRules = '4689419ef2bcd967ade8adf1a8b325bbb7858328';
 

@@ -183,7 +183,7 @@ spec:
           labels: { severity: page, alarm: rebuild_failed }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Run `stockade status` in that pod to see the message. Fix the reason in the message. The restore is retried. See docs/guides/rebuilding.md"
+            action: "Run `stockade status` in that pod to see the message. A cluster that starts from a backup cannot go on. Follow the advice in the message. See docs/guides/rebuilding.md"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="audit_failed", {{ $cluster }}} == 1
           for: 1m

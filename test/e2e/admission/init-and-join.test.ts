@@ -113,7 +113,7 @@ test('a follower removes a node whose disk is lost and admits its name again, wi
   // A busy machine may cause an election, but never a requested transfer.
   const logs = [0, 1].map((at) => readFileIfExists(join(cluster.data(at), 'node.log'))).join('');
   assert.match(logs, /a voter requested a cluster change/);
-  assert.doesNotMatch(logs, /transferring leadership on request/);
+  assert.doesNotMatch(logs, /leadership transfer requested/);
 });
 
 test("repeating join in a member's directory suggests starting it, not removing it", async () => {

@@ -86,6 +86,14 @@ const printHeadings = (...headings: readonly string[]): void => {
 const ratio = (own: number | undefined, other: number | undefined): string =>
   own === undefined || other === undefined ? '-' : (own / other).toFixed(2);
 
+/** Fails the run at its end, so that the table is complete. */
+const checkRatio = (workload: string, rateRatio: number): void => {
+  const { ratioMin = 0 } = program.opts<{ ratioMin?: number }>();
+  if (ratioMin === 0 || rateRatio >= ratioMin) return;
+  process.stderr.write(`too slow: ${workload} has the ratio ${rateRatio.toFixed(2)}\n`);
+  process.exitCode = 1;
+};
+
 const memoryPerNode = ({ pids }: BenchCluster): number => memoryMiBOf(pids) / pids.length;
 
 const idleSeconds = 10;
@@ -123,7 +131,9 @@ const compareServers = (clusters: readonly BenchCluster[], options: Options): vo
     const cost = [own.cpu, ratioOf('cpu'), own.switches.toFixed(1), ratioOf('switches')];
     printRow(name, clients, ...speed, ...cost);
     const label = `${name}, ${clients} ${clients === 1 ? 'client' : 'clients'}`;
-    if (other !== undefined) bars.push({ label, ratio: own.rate / other.rate });
+    if (other === undefined) continue;
+    bars.push({ label, ratio: own.rate / other.rate });
+    checkRatio(label, own.rate / other.rate);
   }
   if (options.chart !== undefined) writeFileSync(options.chart, chartOf(bars));
 };
@@ -208,6 +218,7 @@ const application = async (options: ApplicationOptions): Promise<void> => {
     const comparisons = others.flatMap((other) => [rateCell(other), ratioCell(own, other)]);
     const toBase = kind === 'inserts' ? '-' : ratioCell(own, baseRates);
     printRow(name, rateCell(own), toBase, ...comparisons);
+    for (const other of others) if (other.length > 0) checkRatio(name, medianRatio(own, other));
   }
 };
 
@@ -375,6 +386,7 @@ const vectors = async ({ libsqlRows }: { readonly libsqlRows: number }): Promise
 program
   .name('npm run bench --')
   .option('--memory <MiB>', 'the memory budget of each node', Number)
+  .option('--ratio-min <n>', 'fail if a rate is below this share of the compared one', Number)
   .option('--programs <directory>', 'measure another build, made by `tools/bundle.mjs DIRECTORY`');
 program
   .command('throughput', { isDefault: true })

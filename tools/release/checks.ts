@@ -7,6 +7,12 @@ export interface Check {
   readonly command: string;
 }
 
+/** The commit of 1.0.0, whose data format the nodes switch from. */
+const firstRelease = '477ab7747673256d626af54620dfda4f97da2ff2';
+
+/** A benchmark fails if a workload has less than this share of the previous release's rate. */
+const comparison = `--commit ${previousRelease} --ratio-min 0.75`;
+
 const simulations = ['', '--sequencer', '--upgrade', '--slow'].map((mode) =>
   `npm run sim -- --from $SEED --seeds 1000 ${mode}`.trim(),
 );
@@ -21,18 +27,15 @@ export const checks: readonly Check[] = [
   { name: 'fuzz', command: 'npm run fuzz -- --seed $SEED --minutes 15' },
   { name: 'life', command: 'npm run test:life -- --seed $SEED' },
   {
-    name: 'upgrade',
-    command: 'STOCKADE_TEST_FULL=1 npm test -- test/e2e/infrastructure/load-balancers.long.test.ts',
+    name: 'format-switch',
+    command: `STOCKADE_UPGRADE_FROM=${firstRelease} npm test -- test/e2e/membership/format-switch.test.ts`,
   },
+  // This includes the rolling upgrade from the previous release, behind a load balancer.
   { name: 'full-size', command: 'npm run test:full-size' },
   { name: 'mutants', command: 'npm run test:mutants' },
   { name: 'soak', command: 'npm run soak -- --seed $SEED' },
-  // These two fail only on errors. Compare the ratios in their logs.
-  {
-    name: 'throughput',
-    command: `npm run bench -- throughput --seconds 6 --commit ${previousRelease}`,
-  },
-  { name: 'transactions', command: `npm run bench -- application --commit ${previousRelease}` },
+  { name: 'throughput', command: `npm run bench -- throughput --seconds 6 ${comparison}` },
+  { name: 'transactions', command: `npm run bench -- application ${comparison}` },
   { name: 'package', command: 'npm run package' },
   { name: 'machine', command: 'npm run test:machine' },
   // It needs a cluster and an image of this commit, which only the caller can name.

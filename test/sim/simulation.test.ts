@@ -9,6 +9,8 @@ import { type Counts, createCounts } from './world.ts';
 
 /** Seeds derived from the commit hash, so that each commit explores new runs. */
 const commitSeedCount = 100;
+/** The first of them run with slow faults too, which takes longer. */
+const commitSlowSeedCount = 25;
 
 /** Fixed seeds. Use sim-main.ts to run more. */
 const seedCount = 500;
@@ -83,6 +85,7 @@ test(`the cluster stays safe and recovers for ${commitSeedCount} seeds derived f
   const first = commitSeed();
   t.diagnostic(`seeds from ${first}`);
   for (let seed = first; seed < first + commitSeedCount; seed += 1) runWorkloads(seed);
+  for (let seed = first; seed < first + commitSlowSeedCount; seed += 1) runWithSlowFaults(seed);
 });
 
 test('a strong read on a removed leader gets a response', () => {

@@ -25,7 +25,7 @@ export class WriterActivity {
   /** Consecutive ticks in which the writer had work, and did none of it. */
   stalledTicks = 0;
   #last: WriterSample | undefined;
-  /** The consecutive ticks of long waits, and in how many of them a wait began. */
+  /** The ticks of long waits less the others since, and in how many of them a wait began. */
   #waiting = { ticks: 0, advances: 0 };
 
   get hasSlowDisk(): boolean {
@@ -39,14 +39,15 @@ export class WriterActivity {
     const { cpuMs = 0, waits = 0, isRunnable = false } = work ?? {};
     const isSameTask = sample !== undefined && sample.task === this.#last?.task;
     const hasWorked = isRunnable || cpuMs > 0 || waits > 0;
-    const isWaiting = !isRunnable && cpuMs <= slowTick.cpuMsMax && waits <= slowTick.waitsMax;
     this.#last = sample;
     this.cpuMs = isSameTask ? this.cpuMs + cpuMs : 0;
     this.stalledTicks = isSameTask && !hasWorked ? this.stalledTicks + 1 : 0;
-    this.#waiting =
-      work !== undefined && isWaiting
-        ? { ticks: this.#waiting.ticks + 1, advances: this.#waiting.advances + Math.sign(waits) }
-        : { ticks: 0, advances: 0 };
+    const needsCpu = isRunnable || cpuMs > slowTick.cpuMsMax;
+    const isWaiting = work !== undefined && waits <= slowTick.waitsMax;
+    // Between two slow writes, the writer is idle or quick for a moment. That must not hide them.
+    const ticks = Math.min(this.#waiting.ticks + (isWaiting ? 1 : -1), slowDisk.ticksMin);
+    const advances = this.#waiting.advances + (isWaiting ? Math.sign(waits) : 0);
+    this.#waiting = needsCpu || ticks <= 0 ? { ticks: 0, advances: 0 } : { ticks, advances };
   }
 }
 

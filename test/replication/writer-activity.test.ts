@@ -51,7 +51,10 @@ test('a writer that does nothing but a few long waits has a slow disk', () => {
     after10Ticks((task) => ({ task, activity: { ...asleep, ...activityAt(task) } })).hasSlowDisk;
   assert.ok(hasSlowDisk((tick) => ({ waits: 4 * tick, cpuMs: 10 * tick })));
   assert.ok(hasSlowDisk((tick) => ({ waits: Math.floor(tick / 3) })));
+  // Each write takes five seconds, and ends with many short waits.
+  assert.ok(hasSlowDisk((tick) => ({ waits: tick + 20 * Math.floor((tick + 2) / 5) })));
   const others = {
+    'every other second': (tick: number) => ({ waits: tick + 20 * Math.floor(tick / 2) }),
     'one long wait': (tick: number) => ({ waits: tick === 0 ? 0 : 4 }),
     'short waits': (tick: number) => ({ waits: 50 * tick }),
     computing: (tick: number) => ({ waits: tick, cpuMs: 500 * tick }),

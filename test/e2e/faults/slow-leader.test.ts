@@ -57,10 +57,17 @@ test('a cluster replaces a leader that makes no progress', needsFileFaults, asyn
       return isDone && ((await cluster.leader(follower.at)) ?? leader.at) !== leader.at;
     });
 
-  // First, because it needs a fit voter, and one that has given way is impaired for a minute.
+  // These two first, because each needs a fit voter, and one that gave way stays impaired.
   await t.test('its syncs are far slower than those of the others', async () => {
     const { leader, followers } = await recover();
     leader.files.delay({ path: leader.data, kinds: ['sync'] }, 2000);
+    await writeUntilReplaced(leader, followers[0]);
+    await leader.waitForAlarm('disk_slow');
+  });
+
+  await t.test('its writer waits seconds for the disk, while its syncs are fast', async () => {
+    const { leader, followers } = await recover();
+    leader.files.delay({ path: join(leader.data, 'writer.marker'), kinds: ['write'] }, 2500);
     await writeUntilReplaced(leader, followers[0]);
     await leader.waitForAlarm('disk_slow');
   });

@@ -82,6 +82,8 @@ export interface ErrorDetails {
   readonly applied?: Applied;
   /** Suggested delay before a retry. */
   readonly retryAfterSeconds?: number;
+  /** The statement of a loaded script that failed: its line, counted from 1, and why. */
+  readonly statement?: { readonly line: number; readonly reason: string };
   readonly cause?: unknown;
 }
 

@@ -1,5 +1,5 @@
 // Error responses: the mapping from error codes to HTTP statuses, and the JSON body.
-import { type Applied, CodedError, type ErrorCode } from '#base/errors.ts';
+import { type Applied, CodedError, type ErrorCode, type ErrorDetails } from '#base/errors.ts';
 import { unreachable } from '#base/invariant.ts';
 import { retryAfterSeconds } from './limits.ts';
 
@@ -13,6 +13,7 @@ export interface ErrorResponse {
   readonly retryAfterSeconds: number | undefined;
   /** The sequence number of a write that is still queued. */
   readonly sequence?: bigint;
+  readonly statement?: ErrorDetails['statement'];
 }
 
 /** The HTTP status of a code. */
@@ -130,9 +131,12 @@ export const errorResponseFrom = (error: unknown): ErrorResponse => {
       'Internal server error; search the log of the node for the request id',
     );
   }
-  const { hint, applied, retryAfterSeconds: seconds } = error.details;
+  const { hint, applied, retryAfterSeconds: seconds, statement } = error.details;
   const message = hint === undefined ? error.message : `${error.message}. ${hint}`;
-  return errorResponse(error.code, message, applied, seconds);
+  return {
+    ...errorResponse(error.code, message, applied, seconds),
+    ...(statement && { statement }),
+  };
 };
 
 /**
@@ -146,8 +150,8 @@ export const withApplied = (response: ErrorResponse, mayWrite: boolean): ErrorRe
 
 /** Renders the JSON body of an error. */
 export const renderErrorBody = (response: ErrorResponse, requestId: string): Buffer => {
-  const { message: error, code, applied, sequence } = response;
-  const json = JSON.stringify({ error, code, requestId, applied });
+  const { message: error, code, applied, sequence, statement } = response;
+  const json = JSON.stringify({ error, code, requestId, applied, statement });
   return Buffer.from(
     sequence === undefined ? json : `${json.slice(0, -1)},"sequence_number":${sequence}}`,
   );

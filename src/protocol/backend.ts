@@ -57,10 +57,11 @@ export interface LoadableFile {
 }
 
 /**
- * The values of `?plan`, which limit how SQL text is added to the database.
+ * The values of `?plan`, which limit how SQL text is added to the database. With any of them, even
+ * short text is all or nothing.
  *
  * - `write`: never on a copy.
- * - `step`: never on a copy, and all or nothing even if it is short. It is a part of a script.
+ * - `step`: the same, for a part of a script.
  * - `copy`: always on a copy.
  */
 export const loadPlans = ['write', 'step', 'copy'] as const;
@@ -73,7 +74,7 @@ export interface PlanOptions {
   readonly valuesMax: number;
 }
 
-/** SQL text as the statements of one atomic write. The last of them is blank. */
+/** SQL text as the statements of one atomic write. The last of them only checks foreign keys. */
 export interface WritePlan {
   readonly kind: 'write';
   /** Consecutive statements, each part from `encodeStatements`. */

@@ -4,24 +4,38 @@ import { CodedError, type ErrorCode } from '#base/errors.ts';
 /** SQLite's messages may quote a value of any length. */
 const reasonCharactersMax = 300;
 
+const excerptOf = (reason: string): string =>
+  reason.slice(0, reasonCharactersMax).replaceAll(/\p{Cc}/gu, ' ');
+
 /** The error for a script that fails on `line`, counted from 1. Nothing has been applied. */
 export const scriptError = (
   line: number,
   reason: string,
   code: ErrorCode = 'bad_request',
 ): CodedError => {
-  const excerpt = reason.slice(0, reasonCharactersMax).replaceAll(/\p{Cc}/gu, ' ');
-  return new CodedError(code, `line ${line} of the SQL text: ${excerpt}`, {
-    hint: 'Nothing was changed.',
+  const advice = mayBeAboutKeys(reason) ? ` ${keysAdvice('at the top of the text')}` : '';
+  return new CodedError(code, `line ${line} of the SQL text: ${excerptOf(reason)}`, {
+    hint: `Nothing was changed.${advice}`,
     applied: 'no',
   });
 };
 
-/** Reverses {@link scriptError}. Undefined for the message of another error. */
-export const parseScriptError = (message: string): { line: number; reason: string } | undefined => {
-  const [, line, reason] = /^line (\d+) of the SQL text: (.*)/s.exec(message) ?? [];
-  return reason === undefined ? undefined : { line: Number(line), reason };
+/** The same for a write, with fields from which the sender of a step can tell its own line. */
+export const failedWriteError = (line: number, reason: string): CodedError => {
+  const { code, message, details } = scriptError(line, reason);
+  const statement = { line, reason: excerptOf(reason) };
+  return new CodedError(code, message, { ...details, statement });
 };
+
+/** For a message of SQLite, which reports a missing parent table only by its qualified name. */
+export const mayBeAboutKeys = (reason: string): boolean =>
+  /^(?:FOREIGN KEY constraint failed|foreign key mismatch|no such table: main\.)/.test(reason);
+
+export const keysAdvice = (place: string, sql = 'PRAGMA foreign_keys=OFF;'): string =>
+  `If rows come before the rows or tables that their foreign keys refer to, put "${sql}" ${place}.`;
+
+/** The result of a load's last step if the file itself is refused, so that a retry cannot help. */
+export const refusedFileResult: Uint8Array = new TextEncoder().encode('{"code":"bad_request"}');
 
 /** Steps are idempotent, so they are retried after these. A load survives a change of leader. */
 export const transientLoadErrors: ReadonlySet<ErrorCode> = new Set<ErrorCode>([

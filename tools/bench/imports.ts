@@ -32,6 +32,10 @@ export interface ImportCost {
   readonly isOnCopy: boolean;
 }
 
+/** Prints a script. */
+const updates = `SELECT 'CREATE TABLE scanned AS WITH RECURSIVE c(n) AS (VALUES(1) UNION ALL SELECT n + 1 FROM c LIMIT 100000) SELECT n, 0 AS v FROM c;'
+  UNION ALL SELECT 'UPDATE scanned SET v = v + 1 WHERE n = ' || value || ';' FROM generate_series(1, 5000)`;
+
 const run = promisify(execFile);
 const sampleMs = 100;
 const memorySampleMs = 500;
@@ -57,6 +61,11 @@ export async function* imports(
     ['A script, into that database', dumpOf('small', 5)],
     ['A script of 100,000 statements', dump(tableOf('many', 100_000, 0))],
     ['A dump, in steps', dumpOf('stepped', dumpMegabytes), '--in-steps'],
+    [
+      '5,000 updates that each scan a table, in steps',
+      ['', `.output ${file}`, updates],
+      '--in-steps',
+    ],
   ];
   await cluster.execute([beat]);
   for (const [name, sqliteArguments, ...options] of scenarios) {

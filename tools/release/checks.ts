@@ -24,7 +24,11 @@ export const checks: readonly Check[] = [
   { name: 'ci', command: '.ci/run --all' },
   { name: 'sim', command: simulations.join(' && ') },
   { name: 'clients', command: 'node tools/clients/run.mjs' },
-  { name: 'fuzz', command: 'npm run fuzz -- --seed $SEED --minutes 15' },
+  {
+    name: 'fuzz',
+    command:
+      'npm run fuzz -- --seed $SEED --minutes 15 && npm run fuzz:scripts -- --seed $SEED --cases 500',
+  },
   { name: 'life', command: 'npm run test:life -- --seed $SEED' },
   {
     name: 'format-switch',

@@ -7,40 +7,46 @@ import { decompressBackup } from '#backup/fetch-backup.ts';
 import { inform, listenForStop, type StopRequest } from '#base/command-line/process-io.ts';
 import { CodedError, type ErrorCode, toCodedError } from '#base/errors.ts';
 import { readStart, systemErrorCode, systemFiles } from '#base/io/file-system.ts';
-import { readChunks } from '#base/io/large-file.ts';
 import { cryptoRandom } from '#base/io/random.ts';
 import { saveOutput } from '#base/io/save-output.ts';
 import { withTimeout } from '#base/io/timers.ts';
 import { idempotencyRetentionMs } from '#base/limits.ts';
 import type { ApiClient } from '#cli/client/api-client.ts';
-import { inputError, inputKindOf, openInput } from '#cli/client/transfer.ts';
+import { inputError, inputKindOf, openInput, readScriptFile } from '#cli/client/transfer.ts';
 import { isGzip } from '#db/backup/compression.ts';
-import { readScript } from '#db/load/read-script.ts';
-import { scanScript } from '#db/load/scan-script.ts';
-import { tokensOf } from '#db/sql/tokenizer.ts';
-import { parseScriptError, scriptError, transientLoadErrors } from '#protocol/load-errors.ts';
-import { type Step, stepsOf } from './script-steps.ts';
+import {
+  keysAdvice,
+  mayBeAboutKeys,
+  scriptError,
+  transientLoadErrors,
+} from '#protocol/load-errors.ts';
+import { planSteps, type Step } from './script-steps.ts';
 import { withTemporaryFile } from './verified-download.ts';
 
 /** Where an import goes on: the value of `--resume`. */
 export interface ResumePoint {
   /** The statements that are applied. */
   readonly applied: number;
+  /** See `Step.digest`. Absent if the user has counted the statements, and vouches for them. */
+  readonly digest?: string | undefined;
   /** If later steps may be applied too: what their keys begin with, and when the first was sent. */
-  readonly run?: { readonly id: string; readonly sentMs: number };
+  readonly run?: { readonly id: string; readonly sentMs: number } | undefined;
 }
 
 /** Parses `--resume`. */
 export const parseResumePoint = (text: string): ResumePoint => {
-  const [, applied, id, time = ''] = /^(\d{1,15})(?:-([\da-f]{16})-([\da-z]+))?$/.exec(text) ?? [];
+  const [, applied, digest, id, time = ''] =
+    /^(\d{1,15})(?:-([\da-f]{12}))?(?:-([\da-f]{16})-([\da-z]+))?$/.exec(text) ?? [];
   if (applied === undefined)
     throw new InvalidArgumentError('Expected what restore --in-steps has printed.');
   const run = id === undefined ? undefined : { id, sentMs: Number.parseInt(time, 36) };
-  return { applied: Number(applied), ...(run && { run }) };
+  return { applied: Number(applied), digest, run };
 };
 
-const describePoint = ({ applied, run }: ResumePoint): string =>
-  `--resume ${applied}${run === undefined ? '' : `-${run.id}-${run.sentMs.toString(36)}`}`;
+const describePoint = ({ applied, digest, run }: ResumePoint): string => {
+  const parts = [applied, digest, run?.id, run?.sentMs.toString(36)];
+  return `--resume ${parts.filter((part) => part !== undefined).join('-')}`;
+};
 
 /** A step is sent again only for this long, well within the time that the cluster keeps its key. */
 const repeatMsMax = idempotencyRetentionMs / 2;
@@ -65,23 +71,12 @@ export const restoreInSteps = (
 ): Promise<void> =>
   withPlainFile(file, async (path) => {
     requireSteppable(file, readStart(path, 64, systemFiles));
-    using input = systemFiles.open(path, 'read');
-    const script = () => readScript(readChunks(input, input.status().bytes));
     inform(`checking ${file}`);
-    const { isDump, shadowLine } = scanScript(script(), endsInToken);
-    if (shadowLine !== undefined) throw scriptError(shadowLine, shadowReason, 'statement_refused');
-    let total = 0;
-    for (const { end } of stepsOf(script(), isDump)) total = end;
+    const { steps, total } = planSteps(() => readScriptFile(path), from.applied);
     if (from.applied > total)
       throw new CodedError('usage', `--resume is beyond the ${total} statements of ${file}`);
-    await applySteps(client, stepsOf(script(), isDump, from.applied), from, total);
+    await applySteps(client, steps(), from, total);
   });
-
-/** A last statement that is cut off elsewhere fails with its step. */
-const endsInToken = (text: string): boolean => tokensOf(text).at(-1)?.kind === 'illegal';
-
-const shadowReason =
-  'no ordinary write can fill the storage of a virtual table; load this file without --in-steps';
 
 /** The text is read several times, so a stream or a gzip file is first saved. */
 const withPlainFile = async (file: string, work: (path: string) => Promise<void>) => {
@@ -120,17 +115,27 @@ const applySteps = async (
   const id = from.run?.id ?? Buffer.from(cryptoRandom.bytes(8)).toString('hex');
   const stop = listenForStop();
   let reportedMs = 0;
+  let digest: string | undefined;
+  /** Kept for the first step that is sent, whose check of the time covers the later ones. */
+  let earlier = from.run;
   for (const step of steps) {
-    const earlier = step.start === from.applied ? from.run : undefined;
-    const run = earlier ?? { id, sentMs: Date.now() };
+    if (step.end === from.applied && step.digest !== (from.digest ?? step.digest)) {
+      const message = `the first ${from.applied} statements are not those that were applied`;
+      throw new CodedError('safety_check', message, {
+        hint: 'Nothing more was changed. Put them back as they were, and change only what follows them.',
+      });
+    }
+    const point = { applied: step.start, digest, run: earlier ?? { id, sentMs: Date.now() } };
+    digest = step.digest;
+    if (step.start < from.applied) continue;
     // With this, the import can go on even if the command is killed.
     if (Date.now() - reportedMs >= progressIntervalMs) {
       reportedMs = Date.now();
-      const point = describePoint({ applied: step.start, run });
-      inform(`applied: ${step.start} of ${total} statements (${point})`);
+      inform(`applied: ${step.start} of ${total} statements (${describePoint(point)})`);
     }
-    if (step.statements.length > 0)
-      await applyStep(client, step, run, from.run !== undefined, stop);
+    if (step.statements.length === 0) continue;
+    await applyStep(client, step, point, from.run !== undefined, stop);
+    earlier = undefined;
   }
 };
 
@@ -138,10 +143,12 @@ const applySteps = async (
 const applyStep = async (
   client: ApiClient,
   step: Step,
-  run: NonNullable<ResumePoint['run']>,
+  point: ResumePoint & { readonly run: object },
   wasSent: boolean,
   stop: StopRequest,
 ): Promise<void> => {
+  const { run } = point;
+  const certainPoint = { ...point, run: undefined };
   const request = {
     path: '/db/load?plan=step',
     body: `${step.statements.map(({ text }) => text).join(';\n')}\n;`,
@@ -150,7 +157,7 @@ const applyStep = async (
   };
   let mayBeApplied = wasSent;
   let untilMs: number | undefined;
-  const fail = (error: CodedError) => stoppedAt(step, error, mayBeApplied ? run : undefined);
+  const fail = (error: CodedError) => stoppedAt(step, error, mayBeApplied ? point : certainPoint);
   for (;;) {
     if (stop.isRequested()) throw fail(new CodedError('killed', 'the import was interrupted'));
     if (Date.now() - run.sentMs > repeatMsMax)
@@ -160,10 +167,13 @@ const applyStep = async (
       return;
     } catch (thrown) {
       const error = toCodedError(thrown);
-      const failure = parseScriptError(error.message);
+      const failure = error.details.statement;
       // A repeated step gets the outcome of its first run, so this is certain.
-      if (failure !== undefined)
-        throw stoppedAt(step, scriptError(lineIn(step, failure.line), failure.reason, error.code));
+      if (failure !== undefined) {
+        const { line, reason } = failure;
+        const advice = mayBeAboutKeys(reason) ? keysAdviceFor(step) : undefined;
+        throw stoppedAt(step, scriptError(lineIn(step, line), reason), certainPoint, advice);
+      }
       mayBeApplied ||= leavesDoubt(error);
       if (!isTransient(error.code) || Date.now() > (untilMs ?? Infinity)) throw fail(error);
       if (untilMs === undefined) inform(`${error.message}; trying again`);
@@ -189,8 +199,21 @@ const lineIn = ({ statements }: Step, sentLine: number): number => {
   return failed?.line ?? sentLine;
 };
 
-/** @param run given if the step may have been applied */
-const stoppedAt = (step: Step, error: CodedError, run?: ResumePoint['run']): CodedError => {
+/** The applied statements must stay as they are, and a transaction would ignore the pragma. */
+const keysAdviceFor = ({ start, line, isInTransaction }: Step): string => {
+  if (start === 0) return keysAdvice('at the top of the text');
+  const sql = isInTransaction ? 'COMMIT; PRAGMA foreign_keys=OFF; BEGIN;' : undefined;
+  return keysAdvice(`before statement ${start + 1}, on line ${line}`, sql);
+};
+
+/** @param point it has a `run` if the step may have been applied */
+const stoppedAt = (
+  step: Step,
+  error: CodedError,
+  point: ResumePoint,
+  advice?: string,
+): CodedError => {
+  const { run } = point;
   const { start, end, line } = step;
   const applied =
     start === 0
@@ -198,12 +221,13 @@ const stoppedAt = (step: Step, error: CodedError, run?: ResumePoint['run']): Cod
       : `The first ${start} statements, before line ${line}, are applied`;
   const certain = [
     start === 0 ? 'Nothing was changed.' : `${applied}, and no others. Leave them in the file.`,
-    `Remove the cause, and run the command again with --resume ${start}.`,
+    ...(advice === undefined ? [] : [advice]),
+    `Remove the cause, and run the command again with ${describePoint(point)}.`,
   ];
   const uncertain = (sent: NonNullable<typeof run>) => [
     `${applied}. The next ${end - start} may be applied.`,
     `Until ${new Date(sent.sentMs + repeatMsMax).toISOString()}, run the command again as the same user`,
-    `with ${describePoint({ applied: start, run: sent })}, which applies nothing twice.`,
+    `with ${describePoint(point)}, which applies nothing twice.`,
     `Later, look in the data for the first statement that is missing, from line ${line} on,`,
     'and give --resume the number of statements before it.',
   ];

@@ -1,10 +1,16 @@
 // Cuts SQL text into steps, each of which is one ordinary write. A step starts on a connection of
-// its own, so it repeats the pragmas that are in effect.
+// its own, so it repeats the pragmas and reopens the transaction that are in effect.
 
-import { payloadBytesMax } from '#base/limits.ts';
+import { createHash } from 'node:crypto';
+import { loadSchemaChangesMax, payloadBytesMax } from '#base/limits.ts';
+import { createsTemporary, mentionsCounters, usesPreviousStatement } from '#cli/shell/script.ts';
+import {
+  type InterpretedStatement,
+  interpretScript,
+  statementsToRestore,
+} from '#db/load/interpret-script.ts';
 import { leadingKeywords, leadingTokens, type ScriptStatement } from '#db/load/read-script.ts';
-import { classifyStatement, isPlainControl, type ScriptAction } from '#db/load/scan-script.ts';
-import { parseUserText } from '#db/sql/statement-text.ts';
+import { scanScript } from '#db/load/scan-script.ts';
 import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 import { scriptError } from '#protocol/load-errors.ts';
 
@@ -13,176 +19,217 @@ export interface Step {
   /** How many statements of the script precede it, and precede the next step. */
   readonly start: number;
   readonly end: number;
+  /** Of the statements up to its end, as 12 hexadecimal digits. */
+  readonly digest: string;
   /** The line on which it begins. */
   readonly line: number;
-  /** What to send. Each has the line on which it begins in the script. */
-  readonly statements: readonly ScriptStatement[];
+  /** It continues one of the script's transactions. */
+  readonly isInTransaction: boolean;
+  /** What to send, which may be nothing. Each has the line on which it begins in the script. */
+  readonly statements: readonly Pick<ScriptStatement, 'text' | 'line'>[];
 }
 
-/** The work of one step, in bytes of INSERT statements. Other writes wait for it. */
-const stepCostMax = 2 * 1024 * 1024;
-const statementCostMin = stepCostMax / 10_000;
-const schemaChangeCost = stepCostMax / 100;
+/** A transaction within both limits is never cut. */
+const stepBytesMax = 2 * 1024 * 1024;
+const stepStatementsMax = 10_000;
+
+/**
+ * Other writes wait for a step, so its work is limited to 1. The work of a statement is estimated
+ * from its text and not measured, because a resumed import must cut at the same places.
+ */
+const rowCostMin = 1 / stepStatementsMax;
+const otherCost = 1 / 100;
 /** Building an index takes about this share of the time that inserting its rows took. */
 const indexCostShare = 0.1;
 
-interface Item {
-  /** Undefined if it is not sent. */
-  readonly statement: ScriptStatement | undefined;
-  readonly line: number;
-  readonly cost: number;
-  /** The pragmas that are in effect before it. */
-  readonly pragmas: ReadonlyMap<string, ScriptStatement>;
-  /** It is not within one of the script's transactions, so a step should rather begin here. */
-  readonly isBoundary: boolean;
-  /** It calls `last_insert_rowid()` or `changes()`. */
-  readonly readsCounters: boolean;
-  /** It turns foreign keys on or off. One write cannot cascade if it also writes without them. */
-  readonly switchesKeys: boolean;
+/**
+ * Reads all of a script, and returns a function that gives its steps, and its number of statements.
+ * A step begins after the first `resumeAt` statements. If one would anyway, the steps are the same.
+ *
+ * @param read reads the script from its start
+ * @throws CodedError `statement_refused` for a script that would mean something else in steps;
+ * `bad_request` for one that cannot be loaded at all
+ */
+export const planSteps = (
+  read: () => Iterable<ScriptStatement>,
+  resumeAt = 0,
+): { readonly steps: () => Iterable<Step>; readonly total: number } => {
+  const { isDump, shadowLine } = scanScript(read(), endsInToken);
+  const interpret = () => interpretScript(read(), { isDump, foreignKeys: undefined });
+  const steps = () => pack(groupsOf(interpret()), resumeAt);
+  try {
+    if (shadowLine !== undefined)
+      throw notInSteps(shadowLine, 'no ordinary write can fill the storage of a virtual table');
+    return { steps, total: checkCounters(steps()) };
+  } catch (error) {
+    // The advice to do without steps is wrong if that fails too.
+    for (const _statement of interpret());
+    throw error;
+  }
+};
+
+/** A last statement that is cut off elsewhere fails with its step. */
+const endsInToken = (text: string): boolean => tokensOf(text).at(-1)?.kind === 'illegal';
+
+const notInSteps = (line: number, reason: string) =>
+  scriptError(line, `${reason}; load this file without --in-steps`, 'statement_refused');
+
+/** Refuses `last_insert_rowid()` and `changes()` in several steps. Returns the last `end`. */
+const checkCounters = (steps: Iterable<Step>): number => {
+  let [writes, total] = [0, 0];
+  let storedLine: number | undefined;
+  let calledLine: number | undefined;
+  for (const { statements, end } of steps) {
+    for (const { text, line } of statements) {
+      if (usesPreviousStatement(text)) calledLine ??= line;
+      else if (mentionsCounters(text)) storedLine ??= line;
+      // It may fire the trigger or read the view that has the call.
+      else if (/^(?:INSERT|REPLACE|UPDATE|DELETE|WITH)\b/i.test(text)) calledLine ??= storedLine;
+    }
+    writes += Math.sign(statements.length);
+    total = end;
+  }
+  if (writes <= 1 || calledLine === undefined) return total;
+  throw notInSteps(calledLine, 'last_insert_rowid() and changes() cannot see an earlier step');
+};
+
+type Group = readonly InterpretedStatement[];
+
+/** Groups the statements between which no step may begin. */
+const groupsOf = (script: Iterable<InterpretedStatement>): Iterable<Group> => {
+  const transactions = join(singly(script), isInTransaction, requireAdding);
+  // A lasting deferral promises no atomicity. If it is cut, its keys must hold after each step.
+  return join(transactions, ({ after }) => after.isWrapped);
+};
+
+const isInTransaction = ({ after }: InterpretedStatement): boolean => after.levels.length > 0;
+
+function* singly(script: Iterable<InterpretedStatement>): Generator<Group> {
+  for (const statement of script) {
+    const { text, line } = statement.source;
+    if (text.length > payloadBytesMax)
+      throw notInSteps(line, 'the statement is too long for one write');
+    if (/^CREATE/i.test(text) && createsTemporary(text))
+      throw notInSteps(line, 'a TEMP object would end with its step');
+    if (text !== '') yield [statement];
+  }
 }
 
 /**
- * The steps after the first `start` statements. Starting at any of them gives the same steps again.
- *
- * @param isDump see `ScriptPlan`
- * @throws CodedError `statement_refused` for a statement that would mean something else in steps
+ * Joins groups while `continues` holds for their last statement, if the result fits a step.
+ * Otherwise they stay apart, and `onCut` is called for each of their statements.
  */
-export function* stepsOf(
-  script: Iterable<ScriptStatement>,
-  isDump: boolean,
-  start = 0,
-): Generator<Step> {
-  const state = new ScriptState(isDump);
-  const items: Item[] = [];
-  let first = start;
-  let count = 0;
-  let cost = 0;
-  const take = (length: number): Step => {
-    const taken = items.splice(0, length);
-    cost = items.reduce((sum, item) => sum + item.cost, 0);
-    first += length;
-    const statements = statementsOf(taken, first > length);
-    return { start: first - length, end: first, line: taken[0]?.line ?? 1, statements };
-  };
-  for (const statement of script) {
-    const item = state.read(statement);
-    if (count++ < start) continue;
-    if (item.switchesKeys && items.length > 0) yield take(items.length);
-    items.push(item);
-    cost += item.cost;
-    while (cost > stepCostMax && !item.readsCounters && items.length > 1) {
-      const boundary = items.findLastIndex((one) => one.isBoundary && !one.readsCounters);
-      yield take(boundary > 0 ? boundary : items.length - 1);
+function* join(
+  groups: Iterable<Group>,
+  continues: (last: InterpretedStatement) => boolean,
+  onCut?: (statement: InterpretedStatement) => void,
+): Generator<Group> {
+  const held: Group[] = [];
+  let size = { bytes: 0, statements: 0, schemaChanges: 0 };
+  for (const group of groups) {
+    held.push(group);
+    for (const { source } of group) {
+      size.bytes += Buffer.byteLength(source.text);
+      size.statements += 1;
+      size.schemaChanges += Number(/^(?:CREATE|ALTER|DROP)\b/i.test(source.text));
     }
+    const fits =
+      size.bytes <= stepBytesMax &&
+      size.statements <= stepStatementsMax &&
+      size.schemaChanges <= loadSchemaChangesMax;
+    const isEnd = !group.slice(-1).some(continues);
+    if (!fits && (size.statements > 1 || !isEnd)) {
+      if (onCut !== undefined) held.flat().forEach(onCut);
+      yield* held.splice(0);
+    } else if (isEnd) yield held.splice(0).flat();
+    if (isEnd) size = { bytes: 0, statements: 0, schemaChanges: 0 };
   }
-  if (items.length > 0) yield take(items.length);
+  if (held.length > 0) yield held.flat();
 }
 
-const notInSteps = ({ line }: ScriptStatement, reason: string) =>
-  scriptError(line, `${reason}; load this file without --in-steps`, 'statement_refused');
-
-const statementsOf = (items: readonly Item[], followsAnother: boolean): ScriptStatement[] => {
-  const reader = items.find(
-    ({ statement, readsCounters }) =>
-      readsCounters || /^(?:INSERT|REPLACE)\b/i.test(statement?.text ?? ''),
-  );
-  if (followsAnother && reader?.readsCounters === true && reader.statement !== undefined)
-    throw notInSteps(reader.statement, 'it asks for the rowid or the changes of an earlier step');
-  const own = items.flatMap(({ statement }) => statement ?? []);
-  return own.length === 0 ? [] : [...(items[0]?.pragmas.values() ?? []), ...own];
+/** If a later step fails, a part of the transaction stays, which must have destroyed nothing. */
+const requireAdding = ({ source: { text, line }, action }: InterpretedStatement): void => {
+  if (action.kind === 'skip' || action.kind === 'set-counter') return;
+  const changesRows =
+    /^(?:UPDATE|DELETE|REPLACE|DROP|ALTER|ROLLBACK)\b/i.test(text) ||
+    (/^(?:INSERT|WITH)\b/i.test(text) &&
+      hasKeywords(text, /\b(?:UPDATE|DELETE|REPLACE)\b/i, /\b(?:UPDATE|DELETE|REPLACE INTO)\b/));
+  if (!changesRows) return;
+  const reason =
+    'its transaction is too large for one step, and does more than create and insert, so a part of it could do harm';
+  throw notInSteps(line, reason);
 };
 
-/** Follows what the statements of a script would do to a single connection. */
-class ScriptState {
-  readonly #isDump: boolean;
-  /** Replaced on each change, because items refer to it. */
-  #pragmas: ReadonlyMap<string, ScriptStatement> = new Map();
-  #isInTransaction = false;
-  /** The bytes of the rows of each table that the script has created. */
-  readonly #tableBytes = new Map<string, number>();
+/** Matches `keywords` outside strings and names. `hint` spares most texts the tokenizer. */
+const hasKeywords = (text: string, hint: RegExp, keywords: RegExp): boolean =>
+  hint.test(text) && keywords.test(leadingKeywords(text, Infinity));
 
-  constructor(isDump: boolean) {
-    this.#isDump = isDump;
+function* pack(groups: Iterable<Group>, resumeAt: number): Generator<Step> {
+  const costs = new Costs();
+  const hash = createHash('sha256');
+  let items: InterpretedStatement[] = [];
+  let [start, cost] = [0, 0];
+  function* take(): Generator<Step> {
+    const [first] = items;
+    if (first === undefined) return;
+    for (const { source } of items) hash.update(`${source.text}\0`);
+    yield {
+      start,
+      end: start + items.length,
+      digest: hash.copy().digest('hex').slice(0, 12),
+      line: first.source.line,
+      isInTransaction: first.before.levels.length > 0,
+      statements: statementsOf(first, items),
+    };
+    [start, cost, items] = [start + items.length, 0, []];
   }
-
-  read(statement: ScriptStatement): Item {
-    const { text, line } = statement;
-    const before = { line, pragmas: this.#pragmas, isBoundary: !this.#isInTransaction };
-    const action = classifyStatement(text);
-    const isSent = this.#follow(statement, action);
-    const switchesKeys =
-      before.pragmas.get('foreign_keys')?.text !== this.#pragmas.get('foreign_keys')?.text;
-    const place = { ...before, switchesKeys };
-    if (!isSent)
-      return { ...place, statement: undefined, cost: statementCostMin, readsCounters: false };
-    const readsCounters =
-      /changes|last_insert_rowid/i.test(text) && !/^CREATE/i.test(text) && callsCounters(text);
-    return { ...place, statement, cost: this.#costOf(text, action), readsCounters };
-  }
-
-  /** Returns whether the statement is sent. */
-  #follow(statement: ScriptStatement, action: ScriptAction): boolean {
-    const { text } = statement;
-    const verb = action.kind === 'other' ? action.verb : '';
-    if (action.kind === 'rollback' || verb === 'ROLLBACK')
-      throw notInSteps(statement, 'ROLLBACK cannot undo the steps before it');
-    if (text.length > payloadBytesMax)
-      throw notInSteps(statement, 'the statement is too long for one write');
-    if (/^CREATE/i.test(text) && isTemporary(text))
-      throw notInSteps(statement, 'a TEMP object would end with its step');
-    if ((action.kind === 'begin' || action.kind === 'commit') && isPlainControl(text)) {
-      this.#isInTransaction = action.kind === 'begin';
-      if (action.kind === 'commit') this.#setPragma('defer_foreign_keys', undefined);
-      return false;
+  for (const group of groups) {
+    const groupCost = group.reduce((sum, item) => sum + costs.of(item), 0);
+    // One write cannot cascade if it also writes without foreign keys.
+    const switchesKeys = group[0]?.before.foreignKeys !== items[0]?.before.foreignKeys;
+    if (switchesKeys || cost + groupCost > 1 + rowCostMin / 2) yield* take();
+    for (const item of group) {
+      if (start + items.length === resumeAt) yield* take();
+      items.push(item);
     }
-    if (verb === 'SAVEPOINT' || verb === 'RELEASE') return leadingTokens(text, 4).length > 3;
-    const pragma = verb === 'PRAGMA' ? parseUserText(text).statements[0]?.pragma : undefined;
-    if (pragma?.treatment === 'request') {
-      // SQLite ignores it within a transaction.
-      if (pragma.name === 'foreign_keys' && this.#isInTransaction) return false;
-      this.#setPragma(pragma.name, statement);
-    }
-    return action.kind !== 'skip' && !(this.#isDump && action.kind === 'clear-counters');
+    cost += groupCost;
   }
+  yield* take();
+}
 
-  #setPragma(name: string, statement: ScriptStatement | undefined): void {
-    const pragmas = new Map(this.#pragmas);
-    if (statement === undefined) pragmas.delete(name);
-    else pragmas.set(name, statement);
-    this.#pragmas = pragmas;
-  }
+const statementsOf = (first: InterpretedStatement, items: Group): Step['statements'] => {
+  const sent = items.filter(({ action }) => action.kind !== 'skip');
+  if (sent.every(({ action }) => action.kind === 'control')) return [];
+  const last = items.at(-1) ?? first;
+  return [
+    ...statementsToRestore(first.before).map((text) => ({ text, line: first.source.line })),
+    ...sent.map(({ source }) => source),
+    ...(isInTransaction(last) ? [{ text: 'COMMIT', line: last.source.line }] : []),
+  ];
+};
 
-  #costOf(text: string, action: ScriptAction): number {
-    const bytes = Buffer.byteLength(text);
-    const verb = action.kind === 'other' ? action.verb : '';
-    if (action.kind === 'create-table') this.#tableBytes.set(action.table, 0);
-    if (verb === 'INSERT' || verb === 'REPLACE') {
+/** Estimates the work of each statement of a script, in order. */
+class Costs {
+  /** Of the rows of each table that the script has created. */
+  readonly #tables = new Map<string, number>();
+
+  of({ source: { text }, action }: InterpretedStatement): number {
+    const rowCost = Math.max(Buffer.byteLength(text) / stepBytesMax, rowCostMin);
+    if (action.kind === 'control' || action.kind === 'skip') return rowCost;
+    if (action.kind === 'create-table') this.#tables.set(action.table, 0);
+    if (/^(?:INSERT|REPLACE)\b/i.test(text)) {
+      const cost = hasKeywords(text, /\bSELECT\b/i, /\bSELECT\b/) ? Infinity : rowCost;
       const table = nameAfter(text, 'INTO');
-      const before = this.#tableBytes.get(table);
-      if (before !== undefined) this.#tableBytes.set(table, before + bytes);
+      const before = this.#tables.get(table);
+      if (before !== undefined) this.#tables.set(table, before + cost);
+      if (cost === rowCost) return cost;
     }
-    if (!/^(?:CREATE|ALTER|DROP)\b/i.test(text)) return Math.max(bytes, statementCostMin);
-    if (!/\bINDEX\b/.test(leadingKeywords(text, 3)) || verb !== 'CREATE') return schemaChangeCost;
-    const tableBytes = this.#tableBytes.get(nameAfter(text, 'ON')) ?? Infinity;
-    return Math.min(stepCostMax, schemaChangeCost + indexCostShare * tableBytes);
+    if (!/^CREATE (?:UNIQUE )?INDEX\b/.test(leadingKeywords(text, 3)))
+      return Math.max(rowCost, otherCost);
+    const tableCost = this.#tables.get(nameAfter(text, 'ON')) ?? Infinity;
+    return Math.min(1, otherCost + indexCostShare * tableCost);
   }
 }
-
-const callsCounters = (text: string): boolean =>
-  tokensOf(text).some(
-    (token, at, tokens) =>
-      tokens[at + 1]?.kind === 'open' &&
-      tokens[at + 2]?.kind === 'close' &&
-      /^(?:changes|last_insert_rowid)$/.test(nameOf(text, token)),
-  );
-
-const isTemporary = (text: string): boolean => {
-  const tokens = leadingTokens(text, 8);
-  const dot = tokens.findIndex(({ kind }) => kind === 'dot');
-  return (
-    /^TEMP(?:ORARY)?$/.test(keywordOf(text, tokens[1])) || nameOf(text, tokens[dot - 1]) === 'temp'
-  );
-};
 
 /** The lower-case name after a keyword at the start of a statement. */
 const nameAfter = (text: string, keyword: string): string => {

@@ -176,7 +176,9 @@ const codeOfStatus = (status: number): ErrorCode => {
 };
 
 const responseError = (status: number, text: string): CodedError => {
-  let parsed: Readonly<Partial<Record<'error' | 'code' | 'hint' | 'applied', unknown>>> = {};
+  let parsed: Readonly<
+    Partial<Record<'error' | 'code' | 'hint' | 'applied' | 'statement', unknown>>
+  > = {};
   try {
     parsed = (JSON.parse(text) as typeof parsed | null) ?? {};
   } catch {
@@ -187,6 +189,7 @@ const responseError = (status: number, text: string): CodedError => {
       ? parsed.code
       : codeOfStatus(status);
   const message = typeof parsed.error === 'string' ? parsed.error : text.trim().slice(0, 500);
+  const { line, reason } = (parsed.statement ?? {}) as Record<'line' | 'reason', unknown>;
   return new CodedError(
     code,
     message === '' ? `the server responded with status ${status}` : message,
@@ -195,6 +198,8 @@ const responseError = (status: number, text: string): CodedError => {
       ...(parsed.applied === 'no' || parsed.applied === 'unknown'
         ? { applied: parsed.applied }
         : {}),
+      ...(typeof line === 'number' &&
+        typeof reason === 'string' && { statement: { line, reason } }),
     },
   );
 };

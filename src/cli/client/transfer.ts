@@ -9,9 +9,13 @@ import { inform, report } from '#base/command-line/process-io.ts';
 import { CodedError } from '#base/errors.ts';
 import { openStream } from '#base/io/file-streams.ts';
 import { systemFiles } from '#base/io/file-system.ts';
+import { readChunks } from '#base/io/large-file.ts';
 import { checkOutput, fileError, saveOutput, standardOutput } from '#base/io/save-output.ts';
 import { payloadBytesMax } from '#base/limits.ts';
-import { isGzip } from '#db/backup/compression.ts';
+import { planSteps } from '#cli/backups/script-steps.ts';
+import { gunzipBytes, isGzip } from '#db/backup/compression.ts';
+import { readScript, type ScriptStatement } from '#db/load/read-script.ts';
+import { scanScript } from '#db/load/scan-script.ts';
 import { type ApiClient, workTimeoutMs } from './api-client.ts';
 
 const progressIntervalMs = 1000;
@@ -77,6 +81,42 @@ export const openInput = async (file: string): Promise<{ stream: Readable; bytes
   });
 };
 
+/** The statements of a file of SQL text that is not compressed. @throws CodedError */
+export function* readScriptFile(path: string): Generator<ScriptStatement> {
+  using input = systemFiles.open(path, 'read');
+  yield* readScript(readChunks(input, input.status().bytes));
+}
+
+/** Compressed input is checked for advice only if it is this short without compression. */
+const gunzipBytesMax = 128 * mib;
+
+/** Whether `test` is known to hold for SQL text. `whole` is all of it, if that was kept. */
+const holdsFor = (
+  file: string,
+  whole: Buffer | undefined,
+  test: (read: () => Iterable<ScriptStatement>) => boolean,
+): boolean => {
+  try {
+    if (whole === undefined) {
+      const isRegular = file !== '-' && systemFiles.status(resolve(file))?.kind === 'file';
+      return isRegular && test(() => readScriptFile(resolve(file)));
+    }
+    const plain = isGzip(whole) ? gunzipBytes(whole, gunzipBytesMax) : whole;
+    return test(() => readScript([plain]));
+  } catch {
+    // The load itself reports what is wrong with the input.
+    return false;
+  }
+};
+
+const isWholeDump = (read: () => Iterable<ScriptStatement>): boolean => {
+  const { isDump, commits } = scanScript(read(), () => false);
+  return isDump && commits;
+};
+
+const replaceHint =
+  'SQL text adds to the database. To replace the database with this dump: stockade restore FILE --force --replace';
+
 export const inputError = (message: string): CodedError =>
   new CodedError('backup_invalid', message, { hint: 'Nothing was changed. Choose another file.' });
 
@@ -107,7 +147,11 @@ const bytesPerObject = 40_000;
 /** Usual for a dump. */
 const gzipExpansion = 5;
 
-const warnOfLock = async (client: ApiClient, textBytes: number, isUndo: boolean): Promise<void> => {
+const warnOfLock = async (
+  client: ApiClient,
+  textBytes: number,
+  allowsSteps: boolean,
+): Promise<void> => {
   const query = encodeURIComponent(
     'SELECT page_count * page_size FROM pragma_page_count, pragma_page_size',
   );
@@ -124,7 +168,7 @@ const warnOfLock = async (client: ApiClient, textBytes: number, isUndo: boolean)
   inform(
     `warning: this text runs on a copy of the database. Writes will stop for about ${estimate}.`,
   );
-  if (!isUndo)
+  if (allowsSteps)
     inform(
       'To keep them running, give up all or nothing: stockade restore FILE --force --in-steps',
     );
@@ -141,6 +185,7 @@ export const loadFile = async (client: ApiClient, file: string, replace = false)
   const { stream, bytes } = await openInput(file);
   const head: Buffer[] = [];
   let headBytes = 0;
+  const whole = () => (headBytes > headBytesMax ? undefined : Buffer.concat(head));
   async function* chunks(): AsyncGenerator<Buffer> {
     yield* head;
     if (headBytes > headBytesMax) yield* stream;
@@ -169,9 +214,19 @@ export const loadFile = async (client: ApiClient, file: string, replace = false)
         .toString('latin1')
         .match(/^CREATE /gim)?.length ?? 0;
     const workBytes = expansion * Math.max(bytes, headBytes) + objects * bytesPerObject;
-    await warnOfLock(client, workBytes, kind === 'undo');
+    const allowsSteps =
+      kind === 'sql' && holdsFor(file, whole(), (read) => planSteps(read).total > 0);
+    await warnOfLock(client, workBytes, allowsSteps);
     await send('?plan=copy');
   } catch (error) {
+    // These are SQLite's words.
+    if (
+      error instanceof CodedError &&
+      !replace &&
+      /\b(?:table|index|view|trigger) .* already exists/.test(error.message) &&
+      holdsFor(file, whole(), isWholeDump)
+    )
+      throw new CodedError(error.code, error.message, { ...error.details, hint: replaceHint });
     const { syscall, path } = (stream.errored ?? {}) as NodeJS.ErrnoException;
     throw syscall === 'open' ? fileError(path ?? file, stream.errored) : error;
   } finally {
@@ -214,9 +269,8 @@ const upload = async (
   }
   const failure = findLoadError(response)?.slice(0, messageCharactersMax);
   if (failure === undefined) return;
+  // Only a server before 1.6, or a VACUUM, fails like this.
   throw new CodedError('bad_request', `the load did not complete: ${failure}`, {
-    hint: failure.includes('already exists')
-      ? 'SQL text adds to the database. To replace the database with a dump: stockade restore FILE --force --replace'
-      : 'The transaction with this statement was rolled back, and nothing after it has run.',
+    hint: 'Earlier statements may be applied. Check the data before you load the file again.',
   });
 };

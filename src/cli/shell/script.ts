@@ -87,13 +87,15 @@ export const beginsTransaction = (statement: string): boolean =>
 export const isReadStatement = (statement: string): boolean =>
   atOnce(splitSql(statement)).every(({ kind }) => kind === 'read');
 
-const tempKeywordPattern = /^CREATE\s+TEMP(?:ORARY)?\b/i;
-/** As in `CREATE TABLE temp.t`, where the schema's name may be quoted. */
-const tempSchemaPattern = /^CREATE\s+\w+\s+(?:IF\s+NOT\s+EXISTS\s+)?\W?temp\W?\s*\./i;
-
 /** Whether a statement creates a TEMP object, which ends with its request or transaction. */
-export const createsTemporary = (statement: string): boolean =>
-  tempKeywordPattern.test(statement) || tempSchemaPattern.test(statement);
+export const createsTemporary = (statement: string): boolean => {
+  const tokens = tokensOf(statement, 8);
+  const dot = tokens.findIndex(({ kind }) => kind === 'dot');
+  // As in `CREATE TABLE temp.t`, where the schema's name may be quoted.
+  const isInTempSchema = nameOf(statement, tokens[dot - 1]) === 'temp';
+  const [verb, next = ''] = tokens.map((token) => keywordOf(statement, token));
+  return verb === 'CREATE' && (/^TEMP(?:ORARY)?$/.test(next) || isInTempSchema);
+};
 
 /**
  * The name, in lower case, that a statement may give to a TEMP table or view. That includes the new
@@ -114,14 +116,17 @@ export const temporaryNameOf = (statement: string): string | undefined => {
   return nameOf(statement, tokens[afterName - 1]);
 };
 
-const counterFunctionPattern = /^["`[]?(?:last_insert_rowid|changes)["`\]]?$/i;
+const counterFunctionPattern = /^["`[]?(?:last_insert_rowid|(?:total_)?changes)["`\]]?$/i;
 
 /** Whether a statement calls last_insert_rowid() or changes(), which depend on the one before. */
-export const usesPreviousStatement = (statement: string): boolean => {
+export const usesPreviousStatement = (statement: string): boolean =>
+  // These only store the call, and do not make it now.
+  !/^CREATE\s+(?:TRIGGER|VIEW)\b/i.test(statement) && mentionsCounters(statement);
+
+/** Whether a statement has a call of last_insert_rowid(), changes() or total_changes(). */
+export const mentionsCounters = (statement: string): boolean => {
   // Spares most statements the tokenizer.
   if (!/last_insert_rowid|changes/i.test(statement)) return false;
-  // These only store the call, and do not make it now.
-  if (/^CREATE\s+(?:TRIGGER|VIEW)\b/i.test(statement)) return false;
   return tokenTextsOf(statement).some(
     (text, index, tokens) =>
       counterFunctionPattern.test(text) && tokens[index + 1] === '(' && tokens[index + 2] === ')',

@@ -2,7 +2,7 @@
 
 import { createHash } from 'node:crypto';
 import { Readable, type Transform } from 'node:stream';
-import { constants, createGunzip, createGzip } from 'node:zlib';
+import { constants, createGunzip, createGzip, gunzipSync } from 'node:zlib';
 import type { FileSystem } from '#base/io/file-system.ts';
 import type { UnlinkedFile } from '#base/io/large-file.ts';
 import { readChunks } from '#base/io/large-file.ts';
@@ -36,6 +36,10 @@ export const isGzip = (start: Uint8Array): boolean =>
 /** Decompresses a gzip stream. Throws if it is corrupt or truncated. */
 export const gunzipChunks = (chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> =>
   pipeThrough(chunks, createGunzip({ chunkSize: gzipChunkBytes }));
+
+/** @throws if the data is invalid, or would become longer than `bytesMax` */
+export const gunzipBytes = (bytes: Uint8Array, bytesMax: number): Buffer =>
+  gunzipSync(bytes, { maxOutputLength: bytesMax });
 
 /** A backup ready for upload. It allows random access, so a failed part can be sent again. */
 export interface UploadableBackup extends UnlinkedFile {

@@ -30,7 +30,8 @@ import {
   invalidFileError,
   withFileErrors,
 } from './check-file.ts';
-import { createCounters, declareVirtualTables } from './run-script.ts';
+import { createCounters } from './interpret-script.ts';
+import { declareVirtualTables } from './run-script.ts';
 
 const headerBytes = 100;
 const pageBytes = 4096;
@@ -160,7 +161,7 @@ const copyContent = (source: Engine, target: Engine): void => {
     copyRows(table.name, hasRowids(table));
   }
   if (tables.some(({ name }) => name === 'sqlite_sequence')) {
-    createCounters(target);
+    target.execute(createCounters.join(';'));
     target.execute('DELETE FROM sqlite_sequence');
     copyRows('sqlite_sequence', true);
   }

@@ -1,24 +1,28 @@
-// Turns long SQL text into one atomic write request. Literals become parameters, so that the
+// Turns SQL text into one atomic write request. Literals become parameters, so that the
 // cluster authorizes and prepares a few texts, however many rows there are. The request is
 // authorized like any other, so no permission depends on this module.
 
-import { loadRequestBytesMax, loadRequestStatementsMax, parametersMax } from '#base/limits.ts';
+import {
+  commandStatementsMax,
+  loadRequestBytesMax,
+  loadRequestStatementsMax,
+  parametersMax,
+} from '#base/limits.ts';
+import { indexLiteralsOf } from '#db/authorizer/authorizer.ts';
 import { literalsOf, parameterize } from '#db/sql/parameterize.ts';
 import { parseUserText } from '#db/sql/statement-text.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from '#db/sql/tokenizer.ts';
 import { type Engine, type EngineStatement, openEngine } from '#db/sqlite/connection.ts';
+import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
 import type { WritePlan } from '#protocol/backend.ts';
 import type { Statement, Value } from '#protocol/command.ts';
 import { encodeStatements } from '#protocol/statement-codec.ts';
+import { interpretScript, type ScriptContext } from './interpret-script.ts';
 import { leadingKeywords, leadingTokens, type ScriptStatement } from './read-script.ts';
-import { mustRun } from './run-script.ts';
-import { classifyStatement, isPlainControl, type ScriptAction } from './scan-script.ts';
 
-export interface WriteOptions {
-  /** See `ScriptPlan`. */
-  readonly isDump: boolean;
-  /** Those of the database's indexes; see `parameterize`. */
-  readonly indexLiterals: readonly string[];
+export interface WriteOptions extends ScriptContext {
+  /** The schema of the database. */
+  readonly objects: readonly SchemaObject[];
   /** The parameters for which an API server has memory. */
   readonly valuesMax: number;
 }
@@ -26,33 +30,31 @@ export interface WriteOptions {
 /** A blob is an object of its own, and takes the memory of this many other values. */
 const blobWeight = 4;
 
-/** SQLite creates sqlite_sequence with the first such table. */
-const createCounters = [
-  'CREATE TABLE "stockade counters"(id INTEGER PRIMARY KEY AUTOINCREMENT)',
-  'DROP TABLE "stockade counters"',
-];
+/** Fails if a deferred foreign key is violated, as the end of a transaction does in SQLite. */
+const keyCheck = 'BEGIN;COMMIT';
 
 /**
  * Plans a script for which `ScriptPlan.fitsEntry` holds. Undefined if its request would take too
  * much memory.
  *
- * @throws CodedError `statement_refused`, with the line
+ * @throws CodedError as `interpretScript` does
  */
 export const planWrite = (
   script: readonly ScriptStatement[],
-  { isDump, indexLiterals, valuesMax }: WriteOptions,
+  options: WriteOptions,
 ): WritePlan | undefined => {
+  const { objects, valuesMax } = options;
   using engine = openEngine(':memory:', { readonly: false });
   const rows = new RowParameters(engine);
-  const literals = new Set([...indexLiterals, ...script.flatMap(literalsIfIndex)]);
+  const literals = new Set([...indexLiteralsOf(objects), ...script.flatMap(literalsIfIndex)]);
   const parts = new Parts();
   const texts = new Set<string>();
   const lines: number[] = [];
   let lastChange = 0;
   let characters = 0;
   let weight = 0;
-  for (const { text: original, line } of effectiveStatements(script, isDump)) {
-    const { text = original, values = [] } = needsLiterals(original)
+  for (const { text: original, line } of statementsOfWrite(script, options)) {
+    const { text = original, values = nullsFor(original) } = needsLiterals(original)
       ? {}
       : (rows.parameterize(original) ?? parameterize(original, literals) ?? {});
     if (!texts.has(text)) characters += text.length;
@@ -60,13 +62,13 @@ export const planWrite = (
     for (const value of values) weight += value instanceof Uint8Array ? blobWeight : 1;
     // Readers and writers hold tokens and a program for each distinct text.
     if (characters > loadRequestBytesMax || texts.size > loadRequestStatementsMax) return undefined;
-    if (weight > valuesMax) return undefined;
+    if (weight > valuesMax || lines.length + 1 >= commandStatementsMax) return undefined;
     if (/^(?:INSERT|REPLACE|UPDATE|DELETE|WITH)\b/i.test(text)) lastChange = lines.length;
     parts.add(text, values);
     lines.push(line);
   }
-  // A blank statement cannot fail, so its result shows that all others have run.
-  parts.add(' ', []);
+  // The authorizer refuses a `PRAGMA foreign_keys=OFF` that nothing follows.
+  parts.add(keyCheck, []);
   return { kind: 'write', parts: parts.finish(), lines, lastChange };
 };
 
@@ -111,66 +113,33 @@ const needsLiterals = (text: string): boolean => {
 const literalsIfIndex = ({ text }: ScriptStatement): readonly string[] =>
   /^CREATE/i.test(text) && /\bINDEX\b/.test(leadingKeywords(text, 3)) ? literalsOf(text) : [];
 
-/** The statements with which a request does what `runScript` does on a copy of the database. */
-function* effectiveStatements(
-  script: readonly ScriptStatement[],
-  isDump: boolean,
-): Generator<Pick<ScriptStatement, 'text' | 'line'>> {
-  let isInTransaction = false;
-  let hasCounters = false;
-  /** The authorizer refuses a `PRAGMA foreign_keys=OFF` that no write follows. */
-  let keysPragma: ScriptStatement | undefined;
-  for (const statement of withJoinedTransactions(script)) {
-    const { text, line } = statement;
-    const action = classifyStatement(text);
-    if (!hasEffect(statement, action, isDump)) continue;
-    if (/^PRAGMA/i.test(text) && isKeysPragma(text)) {
-      // SQLite ignores it within a transaction.
-      if (!isInTransaction) keysPragma = statement;
-      continue;
-    }
-    if (keysPragma !== undefined && !/^(?:PRAGMA|SELECT|VALUES)\b/i.test(text)) {
-      yield keysPragma;
-      keysPragma = undefined;
-    }
-    if (action.kind === 'begin') isInTransaction = true;
-    if (action.kind === 'commit' || action.kind === 'rollback') isInTransaction = false;
-    if (action.kind === 'create-table') hasCounters ||= /\bAUTOINCREMENT\b/i.test(text);
-    if (action.kind !== 'set-counter') {
-      yield statement;
-      continue;
-    }
-    if (!hasCounters) yield* createCounters.map((sql) => ({ text: sql, line }));
-    hasCounters = true;
-    yield { text: action.sql, line };
-  }
-}
+/** SQLite takes a parameter without a value for NULL, whereas a request fails. */
+const nullsFor = (text: string): readonly Value[] =>
+  /[?:@$]/.test(text) ? (parseUserText(text).statements[0]?.parameters.map(() => null) ?? []) : [];
 
 /**
- * Drops each `COMMIT; BEGIN`, after which the authorizer would examine every text again. The write
- * is atomic anyway, so only a ROLLBACK or a savepoint could tell.
+ * The whole write is one transaction, so the script's own only check deferred keys, unless it also
+ * rolls back. They are left out, because the authorizer would examine every text again after each.
  */
-const withJoinedTransactions = (script: readonly ScriptStatement[]): readonly ScriptStatement[] => {
-  if (script.some(({ text }) => /^(?:ROLLBACK|SAVEPOINT)\b/i.test(text))) return script;
-  const isPair = (at: number): boolean => {
-    const [commit = '', begin = ''] = [script[at]?.text, script[at + 1]?.text];
-    const startsAlike = /^(?:COMMIT|END)/i.test(commit) && /^BEGIN/i.test(begin);
-    return startsAlike && isPlainControl(commit) && isPlainControl(begin);
-  };
-  return script.filter((_statement, at) => !isPair(at) && !isPair(at - 1));
-};
-
-const isKeysPragma = (text: string): boolean =>
-  parseUserText(text).statements[0]?.pragma?.name === 'foreign_keys';
-
-const hasEffect = (
-  { text, line }: ScriptStatement,
-  action: ScriptAction,
-  isDump: boolean,
-): boolean => {
-  if (action.kind === 'other') return mustRun(text, action.verb, line) || action.verb === 'VACUUM';
-  return action.kind !== 'skip' && !(isDump && action.kind === 'clear-counters');
-};
+function* statementsOfWrite(
+  script: readonly ScriptStatement[],
+  options: WriteOptions,
+): Generator<Pick<ScriptStatement, 'text' | 'line'>> {
+  const keepsTransactions = script.some(({ text }) => /^(?:ROLLBACK|SAVEPOINT)\b/i.test(text));
+  const mayDefer =
+    script.some(({ text }) => /^(?:CREATE|ALTER|PRAGMA)\b.*defer/is.test(text)) ||
+    options.objects.some(({ sql }) => /deferred/i.test(sql));
+  for (const { source, action, texts, before, after } of interpretScript(script, options)) {
+    const { line } = source;
+    const checks = mayDefer && before.foreignKeys === true ? [{ text: keyCheck, line }] : [];
+    for (const text of texts) {
+      if (keepsTransactions || (text !== 'BEGIN' && text !== 'COMMIT')) yield { text, line };
+      else if (text === 'COMMIT') yield* checks;
+    }
+    const isAutocommit = after.levels.length === 0 && !after.isWrapped;
+    if (isAutocommit && action.kind !== 'control' && action.kind !== 'skip') yield* checks;
+  }
+}
 
 /** Bounds the memory of one statement's tokens. */
 const tokensMax = 8 * parametersMax;

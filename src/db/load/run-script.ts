@@ -7,13 +7,13 @@ import { SchemaDb } from '#db/authorizer/schema-database.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { foldCase, quoteName, quoteString } from '#db/sql/names.ts';
 import { parseUserText } from '#db/sql/statement-text.ts';
-import { keywordOf } from '#db/sql/tokenizer.ts';
 import { refuseCascadingDrop } from '#db/sqlite/cascading-drop.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { scriptError } from '#protocol/load-errors.ts';
-import { leadingTokens, type ScriptStatement } from './read-script.ts';
-import { classifyStatement, type VirtualRow } from './scan-script.ts';
+import { type InterpretedStatement, interpretScript } from './interpret-script.ts';
+import type { ScriptStatement } from './read-script.ts';
+import type { VirtualRow } from './scan-script.ts';
 
 export interface ScriptOptions {
   /** See `ScriptPlan`. */
@@ -34,14 +34,6 @@ export interface ScriptResult {
   readonly lastInsertId: bigint;
   readonly rowsAffected: number;
 }
-
-const allowedVerb =
-  /^(?:INSERT|REPLACE|UPDATE|DELETE|SELECT|VALUES|WITH|CREATE|ALTER|DROP|ANALYZE|REINDEX|SAVEPOINT|RELEASE|ROLLBACK)$/;
-
-/** Creates sqlite_sequence, which no statement may do directly. */
-export const createCounters = (engine: Engine): void =>
-  engine.execute(`CREATE TABLE _stockade_counted(id INTEGER PRIMARY KEY AUTOINCREMENT);
-    DROP TABLE _stockade_counted`);
 
 /** Declares virtual tables whose shadow tables exist already, as ordinary tables. */
 export const declareVirtualTables = (engine: Engine, rows: readonly VirtualRow[]): void => {
@@ -78,14 +70,13 @@ export const runScript = (
     // Writes the header, which the dump of an empty database would not.
     engine.execute('BEGIN IMMEDIATE; COMMIT');
     functions.startEntry(options.timeMs, options.seed);
-    const runner = new ScriptRunner(engine, options.isDump);
+    const runner = new ScriptRunner(engine);
     let count = 0;
-    for (const statement of statements) {
-      line = statement.line;
+    for (const statement of interpretScript(statements, options)) {
+      line = statement.source.line;
       functions.startStatement(count++);
       runner.run(statement);
     }
-    if (engine.inTransaction) throw scriptError(line, 'the text ends inside a transaction');
     runner.declarePending();
     return {
       lastInsertId: BigInt(String(engine.value('SELECT CAST(last_insert_rowid() AS TEXT)'))),
@@ -104,7 +95,6 @@ export const runScript = (
 
 class ScriptRunner {
   readonly #engine: Engine;
-  readonly #isDump: boolean;
   /** Virtual tables that the text has created, by the names of their shadow tables. */
   readonly #owners = new Map<string, VirtualRow>();
   /**
@@ -113,52 +103,39 @@ class ScriptRunner {
   readonly #pending = new Set<VirtualRow>();
   #schemaOnly: { readonly version: number; readonly database: SchemaDb } | undefined;
 
-  constructor(engine: Engine, isDump: boolean) {
+  constructor(engine: Engine) {
     this.#engine = engine;
-    this.#isDump = isDump;
   }
 
-  run({ text, line }: ScriptStatement): void {
-    const action = classifyStatement(text);
-    const refusal = refuseUnlistedNames(action.kind === 'schema-row' ? action.row.sql : text);
-    if (refusal !== undefined) throw scriptError(line, refusal.reason, 'statement_refused');
-    switch (action.kind) {
-      case 'skip':
-        return;
-      case 'schema-row':
-        // Fails if the name is taken.
-        this.#engine.prepare(`CREATE TABLE ${quoteName(action.row.name)}(a)`);
-        this.#pending.add(action.row);
-        return;
-      case 'create-virtual':
-        this.#createVirtual(action.row);
-        return;
-      case 'create-table':
-        if (!this.#owners.has(action.table)) break;
-        // The output of `.schema` lists shadow tables, without their rows.
-        if (action.ifNotExists) return;
-        this.#dropOwner(action.table);
-        break;
-      case 'clear-counters':
-        if (this.#isDump) return;
-        break;
-      case 'set-counter':
-        createCounters(this.#engine);
-        this.#engine.execute(action.sql);
-        return;
-      case 'rollback':
-        this.#pending.clear();
-        break;
-      case 'other':
-        if (!mustRun(text, action.verb, line)) return;
-        if (action.verb === 'DROP') this.#checkDrop(text, line);
-        break;
-      case 'begin':
-      case 'commit':
-        break;
+  run({ source, action, texts }: InterpretedStatement): void {
+    const refusal = refuseUnlistedNames(
+      action.kind === 'schema-row' ? action.row.sql : source.text,
+    );
+    if (refusal !== undefined) throw scriptError(source.line, refusal.reason, 'statement_refused');
+    for (const text of texts) {
+      if (text === source.text) this.#runAction(source, action);
+      else this.#execute(text);
+      if (text === 'ROLLBACK') this.#pending.clear();
+      if (text === 'COMMIT') this.declarePending();
     }
-    this.#execute(text);
-    if (action.kind === 'commit') this.declarePending();
+  }
+
+  #runAction({ text, line }: ScriptStatement, action: InterpretedStatement['action']): void {
+    const verb = action.kind === 'other' ? action.verb : '';
+    // Every loaded database is vacuumed anyway.
+    if (verb === 'VACUUM') return;
+    if (verb === 'DROP') this.#checkDrop(text, line);
+    if (action.kind === 'schema-row') {
+      // Fails if the name is taken.
+      this.#engine.prepare(`CREATE TABLE ${quoteName(action.row.name)}(a)`);
+      this.#pending.add(action.row);
+    } else if (action.kind === 'create-virtual') this.#createVirtual(action.row);
+    else if (action.kind === 'create-table' && this.#owners.has(action.table)) {
+      // The output of `.schema` lists shadow tables, without their rows.
+      if (action.ifNotExists) return;
+      this.#dropOwner(action.table);
+      this.#execute(text);
+    } else this.#execute(text);
   }
 
   declarePending(): void {
@@ -226,16 +203,3 @@ class ScriptRunner {
     this.#pending.add(owner);
   }
 }
-
-/** False for a statement that is accepted without effect. @throws CodedError `statement_refused` */
-export const mustRun = (text: string, verb: string, line: number): boolean => {
-  if (allowedVerb.test(verb)) return true;
-  const tokens = leadingTokens(text, 4);
-  // Every loaded database is vacuumed.
-  if (verb === 'VACUUM' && tokens.length <= 2 && keywordOf(text, tokens[1]) !== 'INTO')
-    return false;
-  const pragma = verb === 'PRAGMA' ? parseUserText(text).statements[0]?.pragma : undefined;
-  if (pragma !== undefined) return ['replicated', 'request'].includes(pragma.treatment);
-  const start = text.slice(0, Math.min(40, tokens[verb === 'PRAGMA' ? 1 : 0]?.end ?? 0));
-  throw scriptError(line, `a load cannot run this statement: ${start}`, 'statement_refused');
-};

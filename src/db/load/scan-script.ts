@@ -28,12 +28,12 @@ export type ScriptAction =
    */
   | { readonly kind: 'create-virtual' | 'schema-row'; readonly row: VirtualRow }
   | { readonly kind: 'clear-counters' }
-  /** `sql` runs instead: sqlite_sequence has no key that would prevent a second row. */
-  | { readonly kind: 'set-counter'; readonly sql: string }
+  /** `texts` run instead: sqlite_sequence has no key that would prevent a second row. */
+  | { readonly kind: 'set-counter'; readonly texts: readonly string[] }
   | { readonly kind: 'other'; readonly verb: string };
 
 export interface ScriptPlan {
-  /** Short text as one statement of a request. Undefined if it is long or needs a copy. */
+  /** Short text as rqlite runs it: one statement of a request. Undefined for other text. */
   readonly request: string | undefined;
   /** It is not too long for one log entry, and needs no copy for other reasons; see `planWrite`. */
   readonly fitsEntry: boolean;
@@ -92,12 +92,6 @@ export const classifyStatement = (text: string): ScriptAction => {
   }
 };
 
-/** Whether a `begin` or a `commit` is nothing more, unlike one whose semicolon is missing. */
-export const isPlainControl = (text: string): boolean =>
-  /^(?:BEGIN(?: DEFERRED| IMMEDIATE| EXCLUSIVE)?|COMMIT|END)(?: TRANSACTION)?$/.test(
-    leadingKeywords(text, 4),
-  );
-
 const createAction = (text: string): ScriptAction | undefined => {
   const head = /^CREATE (VIRTUAL )?TABLE( IF NOT EXISTS)? /.exec(leadingKeywords(text, 7));
   if (head === null) return undefined;
@@ -121,8 +115,9 @@ const systemTableAction = (text: string, verb: string, table: string): ScriptAct
     if (verb === 'DELETE') return tokens.length === 3 ? { kind: 'clear-counters' } : undefined;
     const [, name, value] = counterValues.exec(text) ?? [];
     if (name === undefined) return undefined;
-    const sql = `DELETE FROM sqlite_sequence WHERE name = ${name};\nINSERT INTO sqlite_sequence VALUES(${name},${value})`;
-    return { kind: 'set-counter', sql };
+    const removal = `DELETE FROM sqlite_sequence WHERE name = ${name}`;
+    const texts = [removal, `INSERT INTO sqlite_sequence VALUES(${name},${value})`];
+    return { kind: 'set-counter', texts };
   }
   // ... VALUES('table', 'name', 'name', 0, 'CREATE VIRTUAL TABLE ...')
   if (verb !== 'INSERT' || keywordOf(text, tokens.at(-12)) !== 'VALUES') return undefined;
@@ -176,7 +171,7 @@ class RequestBuilder {
       return '';
     return this.#parts
       ?.filter(({ action }) => !(isDump && action.kind === 'clear-counters'))
-      .map(({ text, action }) => (action.kind === 'set-counter' ? action.sql : text))
+      .flatMap(({ text, action }) => (action.kind === 'set-counter' ? action.texts : text))
       .join(';\n');
   }
 }

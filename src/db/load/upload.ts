@@ -6,7 +6,6 @@ import { CodedError } from '#base/errors.ts';
 import type { OpenFile } from '#base/io/file-system.ts';
 import { dropFile, readChunks, withPeriodicSync } from '#base/io/large-file.ts';
 import type { FileEffects } from '#base/io/write-file-atomically.ts';
-import { indexLiteralsOf } from '#db/authorizer/authorizer.ts';
 import { removeBackupFile } from '#db/backup/backup-path.ts';
 import { sha256Of } from '#db/backup/compression.ts';
 import { copyDatabase } from '#db/snapshot/copy-database.ts';
@@ -22,7 +21,7 @@ import { busyTimeoutMs } from '#db/storage/write-ahead-log.ts';
 import type { PlanOptions, WritePlan } from '#protocol/backend.ts';
 import { type ConvertedFile, convertFile, dropInternalTables } from './convert-file.ts';
 import { planScript } from './plan-script.ts';
-import { planWrite } from './plan-write.ts';
+import { planWrite, type WriteOptions } from './plan-write.ts';
 import { readScript, type ScriptStatement } from './read-script.ts';
 import { runScript } from './run-script.ts';
 import type { ScriptPlan } from './scan-script.ts';
@@ -60,9 +59,10 @@ const failedDumpEnd = 'ROLLBACK; -- due to errors';
 const badRequest = (message: string, hint: string): CodedError =>
   new CodedError('bad_request', message, { hint, applied: 'no' });
 
-const readIndexLiterals = (database: string): readonly string[] => {
+const readSchema = (database: string): Pick<WriteOptions, 'objects' | 'foreignKeys'> => {
   using engine = openEngine(database, { readonly: true, busyTimeoutMs });
-  return indexLiteralsOf(objectsOf(engine));
+  const foreignKeys = recordedSettings(new PositionStore(engine))?.foreignKeys === true;
+  return { objects: objectsOf(engine), foreignKeys };
 };
 
 /**
@@ -129,7 +129,7 @@ export class Upload {
         'Only a database file, or a dump with BEGIN and COMMIT, can replace the database.',
       );
     }
-    if (script.request !== undefined && plan !== 'step' && plan !== 'copy') {
+    if (script.request !== undefined && plan === undefined) {
       // rqlite returns one empty result for blank text, and none for an empty body.
       return { kind: 'request', text: script.request || (bytes > 0 ? ' ' : '') };
     }
@@ -140,7 +140,7 @@ export class Upload {
         ? planWrite([...this.#statements()], {
             // Only the sender of a step has seen the whole script.
             isDump: script.isDump && plan !== 'step',
-            indexLiterals: readIndexLiterals(database),
+            ...readSchema(database),
             valuesMax,
           })
         : undefined;

@@ -407,7 +407,10 @@ export class Session {
   #runControl(single: SingleStatement, parsed: ParsedStatement): SqlError | undefined {
     const { pragma } = parsed;
     if (pragma === undefined) {
-      const error = this.#runner.syntaxErrorOf(single) ?? this.#controlTransaction(parsed);
+      const error =
+        this.#runner.syntaxErrorOf(single) ??
+        this.#checkInnerCommit(single, parsed) ??
+        this.#controlTransaction(parsed);
       if (error !== undefined) return error;
     } else {
       const isOn = isPragmaOn(pragma.argument ?? '');
@@ -419,6 +422,19 @@ export class Session {
     if (this.#savepoints.hasLostAtomicStart) this.#savepoints.startAtomic('step');
     this.#savepoints.releaseUnused();
     return undefined;
+  }
+
+  /**
+   * Within an atomic request COMMIT ends nothing, but it checks deferred keys as it would outside.
+   * Only the leader checks, because releases before 1.6 did not.
+   */
+  #checkInnerCommit({ number }: SingleStatement, { verb }: ParsedStatement): SqlError | undefined {
+    const { command, isReplay, failures } = this.#options;
+    const isInner = command.transaction && !this.#isInteractive && this.#savepoints.hasUserLevels;
+    const isCommit = verb === 'COMMIT' || verb === 'END';
+    if (isReplay || !isInner || !isCommit || !this.#keyChecker.isViolated()) return undefined;
+    failures.set(number, { ...foreignKeyError, unprepared: true });
+    return foreignKeyError;
   }
 
   #controlTransaction({ verb, text, tokens }: ParsedStatement): SqlError | undefined {

@@ -43,6 +43,7 @@ import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { commandKindOf, executedFirst } from '#protocol/command-kind.ts';
 import { decodeConfiguration, encodeConfiguration } from '#protocol/configuration-codec.ts';
+import { refusedFileResult } from '#protocol/load-errors.ts';
 import { decodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import { decodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { type Outcome, outcomeBytesOf } from '#protocol/outcome.ts';
@@ -377,18 +378,18 @@ export class StateMachine {
       case 'load-step':
         return this.#applyAlone(() => this.#load(entry, proposal));
       case 'maintenance':
-        return this.#applyAlone(() => this.#maintain(entry, proposal));
+        return this.#applyAlone(() => ({ error: this.#maintain(entry, proposal) }));
       default:
         return unreachable(kind);
     }
   }
 
-  /** Applies an entry in a transaction of its own. `apply` returns why it is refused, if it is. */
-  #applyAlone(apply: () => string | undefined): Outcome {
+  /** Applies an entry in a transaction of its own. The `error` says why it is refused, if it is. */
+  #applyAlone(apply: () => { error: string | undefined; json?: Uint8Array }): Outcome {
     this.#commit();
-    const problem = apply();
+    const { error = '', json = noBytes } = apply();
     if (!this.#isReplaced) this.#commit();
-    return { kind: 'results', json: noBytes, error: problem ?? '', microseconds: 0 };
+    return { kind: 'results', json, error, microseconds: 0 };
   }
 
   #applySql(entry: CommittedEntry, proposal: Proposal): Outcome | undefined {
@@ -509,22 +510,25 @@ export class StateMachine {
     this.#moveTo(position);
   }
 
-  /** Applies a step of a load. Returns why it is refused, if it is. */
-  #load(entry: EntryId, proposal: Proposal): string | undefined {
+  /** Applies a step of a load. The `error` says why it is refused, if it is. */
+  #load(entry: EntryId, proposal: Proposal): { error: string | undefined; json?: Uint8Array } {
     const { loads } = this;
     const { clusterTimeMs } = proposal;
     const step = loadStepFrom(proposal.command);
     this.#begin();
     let problem: string | undefined;
+    let fileProblem: string | undefined;
     if (step === undefined) problem = 'it cannot be read';
     else if (step.kind !== 'database') problem = loads.applyStep(step, entry.index, clusterTimeMs);
     else if (!loads.isFinished(step)) {
-      problem = loads.validate(step, clusterTimeMs) ?? this.#finishLoad(entry, proposal, step);
+      problem = loads.validate(step, clusterTimeMs);
+      if (problem === undefined) fileProblem = this.#finishLoad(entry, proposal, step);
     }
-    if (this.#isReplaced || this.blocked !== undefined) return undefined;
-    const chain = chainOf(problem === undefined ? '' : 'LOAD_REFUSED');
+    if (this.#isReplaced || this.blocked !== undefined) return { error: undefined };
+    const error = problem ?? fileProblem;
+    const chain = chainOf(error === undefined ? '' : 'LOAD_REFUSED');
     this.#moveTo(this.#positionAfter(entry, proposal, chain));
-    return problem;
+    return { error, json: fileProblem === undefined ? noBytes : refusedFileResult };
   }
 
   /** Turns the chunks into the database. Returns why the file is refused, if it is. */

@@ -31,6 +31,12 @@ export const errorBody = closedObject({
   sequence_number: Type.Optional(
     Type.Integer({ description: 'Identifies a write that is still queued.' }),
   ),
+  statement: Type.Optional(
+    closedObject({
+      line: Type.Integer({ description: 'Where a load that ran as a write has failed.' }),
+      reason: Type.String(),
+    }),
+  ),
 });
 
 export const idempotencyHeader = Type.Object({

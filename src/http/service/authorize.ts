@@ -267,8 +267,8 @@ function* withParameters(
   return { texts: table.texts, statements };
 }
 
-/** One statement, which cannot change what a later one means. */
-const singleDataChange = /^\s*(?:INSERT|REPLACE|UPDATE|DELETE)\s[^;]*$/i;
+/** These cannot change what a later text means: one data change, and a load's check of its keys. */
+const neutralText = /^\s*(?:(?:INSERT|REPLACE|UPDATE|DELETE)\s[^;]*|BEGIN;COMMIT)$/i;
 
 /**
  * A text that is repeated after DDL may mean something else there, for example because of a new
@@ -285,7 +285,7 @@ function* inOrderOfUse(sql: Sql): Sliced<Sql> {
     if (pace.isDue(itemsOfText(text))) yield;
     if (index === undefined) {
       index = texts.push(text) - 1;
-      if (singleDataChange.test(text)) listed.set(statement.text, index);
+      if (neutralText.test(text)) listed.set(statement.text, index);
       else listed.clear();
     }
     statements.push(index === statement.text ? statement : { ...statement, text: index });

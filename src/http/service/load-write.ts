@@ -1,4 +1,4 @@
-// Runs long SQL text as the one atomic write that the load process has planned, and responds as if
+// Runs SQL text as the one atomic write that the load process has planned, and responds as if
 // the text had run on a copy of the database.
 
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -9,20 +9,13 @@ import { splitJsonElements } from '#http/sliced-json.ts';
 import { inSlices } from '#http/time-slices.ts';
 import type { WritePlan } from '#protocol/backend.ts';
 import type { Sql, Statement } from '#protocol/command.ts';
-import { scriptError, transientLoadErrors } from '#protocol/load-errors.ts';
+import { failedWriteError, transientLoadErrors } from '#protocol/load-errors.ts';
 import { tooMany } from '#protocol/protobuf.ts';
 import type { Sliced } from '#protocol/sliced.ts';
 import { decodeStatements } from '#protocol/statement-codec.ts';
 import type { Caller } from './caller.ts';
-import {
-  type DataResult,
-  defaultOptions,
-  resultOf,
-  type SqlRequest,
-  TextTable,
-} from './data-request.ts';
+import { type DataResult, defaultOptions, type SqlRequest, TextTable } from './data-request.ts';
 import type { DataService } from './data-service.ts';
-import { resultsNotKept, vacuumFailure } from './writes.ts';
 
 interface WriteServices {
   readonly data: Pick<DataService, 'run'>;
@@ -42,9 +35,6 @@ const limitErrors: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'timeout',
 ]);
 
-/** The same for the errors of a statement. The first is for a literal that must stay one. */
-const writerOnlyError = /^near "\?"|^not enough args/;
-
 const options = { ...defaultOptions, timeoutMs: loadStepDeadlineMs, doubleQuotedStrings: true };
 
 /**
@@ -62,14 +52,11 @@ export const runWrite = async (
   const result = await runUntilKnown(services, caller, request);
   const json = Buffer.from(result.json).toString();
   const elements = json === '' ? [] : await inSlices(caller.user, splitJsonElements(json));
-  const { error = result.error } = JSON.parse(elements.at(-1) ?? '{}') as { error?: string };
-  if (error !== '' && !error.startsWith(vacuumFailure)) {
-    // A COMMIT that fails has no results.
-    const line = plan.lines[elements.length - 1] ?? plan.lines.at(-1) ?? 1;
-    const failure = scriptError(line, error);
-    if (!writerOnlyError.test(error)) throw failure;
-    throw new WriteRefused(failure.code, failure.message, failure.details);
-  }
+  // The last statement checks the keys. If it has succeeded, only a VACUUM can still have failed.
+  const last = elements.at(-1) ?? JSON.stringify({ error: result.error });
+  const { error = '' } = JSON.parse(last) as { error?: string };
+  if (error !== '')
+    throw failedWriteError(plan.lines[elements.length - 1] ?? plan.lines.at(-1) ?? 1, error);
   // As SQLite's counters after the last statement, which is what rqlite reports.
   const counters = [
     /^\{("last_insert_id":-?\d+)/.exec(elements.findLast(hasInsertId) ?? '')?.[1],
@@ -109,8 +96,6 @@ const runUntilKnown = async (
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       const { code, message, details } = error;
-      if (code === 'result_lost' && message.endsWith(resultsNotKept))
-        return resultOf(Buffer.from('{}'));
       mayBeApplied ||= (details.applied ?? 'no') !== 'no';
       if (!mayBeApplied && limitErrors.has(code))
         throw new WriteRefused(code, message, { applied: 'no' });

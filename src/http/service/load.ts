@@ -9,7 +9,7 @@ import { accountBytesMax, loadBytesPerMsMin, requestTimeoutMs } from '#base/limi
 import type { Backend } from '#http/backend.ts';
 import { accessCheckMs, loadRetryMs, loadRetryMsMax, loadStepDeadlineMs } from '#http/limits.ts';
 import type { LoadableFile, LoadJob, PlanOptions } from '#protocol/backend.ts';
-import { transientLoadErrors } from '#protocol/load-errors.ts';
+import { refusedFileResult, transientLoadErrors } from '#protocol/load-errors.ts';
 import {
   type LoadStep,
   loadChunkBytesMax,
@@ -228,15 +228,15 @@ export class LoadReplication {
         throw new CodedError(error.code, error.message, { applied: isLast ? 'unknown' : 'no' });
       });
       if (result?.error === '') return result;
-      if (result !== undefined) throw refusalOf(result.error, isLast && isRetry);
+      if (result !== undefined) throw refusalOf(result, isLast && isRetry);
       await sleep(loadRetryMs);
     }
   }
 }
 
 /** The error for a step that every replica refused. */
-const refusalOf = (reason: string, mayHaveFinished: boolean): CodedError => {
-  if (reason.startsWith('the database file is refused')) {
+const refusalOf = ({ error: reason, json }: DataResult, mayHaveFinished: boolean): CodedError => {
+  if (Buffer.compare(json, refusedFileResult) === 0) {
     return new CodedError('bad_request', reason, { applied: 'no' });
   }
   if (!mayHaveFinished) return new CodedError('queue_full', reason, { applied: 'no' });

@@ -71,7 +71,8 @@ export const write = async (
     if (error !== '' && !costs?.some(({ errors }) => errors > 0))
       recorder.recordCommitFailure(error, 'SQLITE_ERROR');
   }
-  const outcome = resultOfProposal(since === undefined ? reply : withLostResults(reply, sql));
+  const known = since === undefined ? reply : withLostResults(reply, sql);
+  const outcome = resultOfProposal(known, request.kind !== 'load');
   const result = sql.unordered ? { ...outcome, warning: unorderedLimitWarning } : outcome;
   if (!sql.vacuum) return result;
   const vacuumStartedMs = running.elapsedMs;
@@ -79,9 +80,6 @@ export const write = async (
   recorder.recordVacuum(caller.user, running.elapsedMs - vacuumStartedMs);
   return vacuumed;
 };
-
-/** Begins the only `error` of a write after which all its statements are applied. */
-export const vacuumFailure = 'the request was applied, but its VACUUM may not have run';
 
 /** VACUUM replaces the database file, so it is an entry of its own, after the request's. */
 const vacuum = async (
@@ -100,7 +98,7 @@ const vacuum = async (
     deadlineMs: vacuumDeadlineMs,
   });
   if (reply.kind !== 'refused') return { ...result, raftIndex: reply.index };
-  const error = `${vacuumFailure}: ${reply.message}`;
+  const error = `the request was applied, but its VACUUM may not have run: ${reply.message}`;
   return { ...result, error: result.error || error };
 };
 
@@ -171,14 +169,11 @@ export const timeoutsOf = (
   dbTimeoutMs: options.dbTimeoutMs ?? 0,
 });
 
-/** Ends the only `result_lost` which shows that no statement has failed. */
-export const resultsNotKept = 'its results were not kept';
-
 /** In libSQL's protocol, the error of a statement that succeeded in an earlier attempt. */
 export const resultLostCode = 'RESULT_LOST';
 
 const lostResult = JSON.stringify({
-  message: `The write was applied; ${resultsNotKept}`,
+  message: 'The write was applied; its results were not kept',
   code: resultLostCode,
 });
 
@@ -190,16 +185,20 @@ const withLostResults = (reply: WriteReply, { statements }: AuthorizedSql): Writ
   return { ...reply, outcome: { ...reply.outcome, json, lost: false } };
 };
 
-/** @throws CodedError, SchemaChanged */
-const resultOfProposal = (reply: WriteReply): DataResult => {
+/**
+ * @param needsResults false if it is enough to know that no statement has failed
+ * @throws CodedError, SchemaChanged
+ */
+const resultOfProposal = (reply: WriteReply, needsResults = true): DataResult => {
   const { index, outcome } = accepted(reply);
   switch (outcome.kind) {
     case 'results':
       return resultOf(outcome.json, index, outcome.error);
     case 'repeated':
-      if (!outcome.lost) return resultOf(outcome.json, outcome.index, outcome.error);
+      if (!outcome.lost || !needsResults)
+        return resultOf(outcome.json, outcome.index, outcome.error);
       throw resultLost(
-        `The write was already applied as entry ${outcome.index}; ${resultsNotKept}`,
+        `The write was already applied as entry ${outcome.index}; its results were not kept`,
       );
     case 'key-reused':
       throw new CodedError(

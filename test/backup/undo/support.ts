@@ -11,15 +11,12 @@ import { quoteName } from '#db/sql/names.ts';
 import { noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { columnsOf, objectsOf, tablesOf } from '#db/sqlite/schema-objects.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
+import type { WritePlan } from '#protocol/backend.ts';
+import { atOnce } from '#protocol/sliced.ts';
+import { decodeStatements } from '#protocol/statement-codec.ts';
 import { ArchivedDatabase, startSqlite } from '#test/backup/support.ts';
 import { stepsOf } from '#test/db/load/support.ts';
-import {
-  authorizeText,
-  effects,
-  readerIn,
-  type TestStatement,
-  temporaryDirectory,
-} from '#test/db/support.ts';
+import { effects, readerIn, type TestStatement, temporaryDirectory } from '#test/db/support.ts';
 
 export const loadKinds = ['short', 'long'] as const;
 
@@ -65,11 +62,11 @@ export class Incident extends ArchivedDatabase {
       upload.write(Buffer.from(script));
       const plan = upload.plan({
         replace: false,
-        plan: kind === 'long' ? 'copy' : undefined,
-        valuesMax: 0,
+        plan: kind === 'long' ? 'copy' : 'write',
+        valuesMax: Infinity,
       });
-      assert.equal(plan.kind, kind === 'short' ? 'request' : 'extend');
-      if (plan.kind === 'request') return this.#applyRequest(plan.text);
+      assert.equal(plan.kind, kind === 'short' ? 'write' : 'extend');
+      if (plan.kind === 'write') return this.#applyWrite(plan);
       const built = await upload.build(this.clock.wallMs()).catch(messageOf);
       if (typeof built === 'string') return built;
       const file = Buffer.alloc(built.bytes);
@@ -110,10 +107,23 @@ export class Incident extends ArchivedDatabase {
     );
   }
 
-  #applyRequest(text: string): string {
-    const authorized = authorizeText(readerIn(this.#t, this.directory), text);
-    assert.ok(authorized.kind === 'allowed', JSON.stringify(authorized));
-    this.write([authorized.instead ?? text], { changesSchema: true, foreignKeys: true });
+  #applyWrite({ parts }: WritePlan): string {
+    const statements = parts.flatMap((part) => {
+      const sql = atOnce(decodeStatements(part));
+      return sql.statements.map(({ text, positional }) => ({
+        text: sql.texts[text] ?? '',
+        positional,
+      }));
+    });
+    const texts = statements.map(({ text }) => text);
+    const reader = readerIn(this.#t, this.directory);
+    const { authorizations } = reader.authorize({ texts, doubleQuotedStrings: true });
+    const authorized = statements.map(({ text, positional }, at): TestStatement => {
+      const result = authorizations[at];
+      assert.ok(result !== undefined && result.kind !== 'refused', JSON.stringify(result));
+      return [result.instead ?? text, ...positional];
+    });
+    this.write(authorized, { changesSchema: true, foreignKeys: true, transaction: true });
     return this.lastResults.includes('error') ? this.lastResults : '';
   }
 

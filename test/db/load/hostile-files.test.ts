@@ -257,7 +257,7 @@ for (const [description, [setup, reason]] of Object.entries(hostileFiles)) {
     assert.deepEqual(states[1], states[0]);
     // An index is compared with its table only before a file is replicated.
     if (description === 'an index that cannot be built again') return;
-    assert.match(states[0]?.outcome ?? '', /the database file is refused/);
+    assert.match(states[0]?.outcome ?? '', /"bad_request".* the database file is refused/);
     assert.match(states[0]?.oldRows ?? '', /\[\[1\]\]/);
   });
 }

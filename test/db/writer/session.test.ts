@@ -267,3 +267,14 @@ test('replicas with different result limits store the same outcome under a key',
   assert.match(db.send(['DELETE FROM pet RETURNING id'], { key: 'k' }), /db\.maxRows/);
   assert.deepEqual(db.rows('SELECT count(*) FROM pet'), [[0]]);
 });
+
+test('COMMIT within an atomic request checks deferred keys, and a follower agrees', (t) => {
+  const replicas = new Replicas(t, petsSchema);
+  const orphan = ['BEGIN', 'PRAGMA defer_foreign_keys=ON', 'INSERT INTO pet VALUES (3, 2)'];
+  const owner = "INSERT INTO owner VALUES (2, 'b')";
+  const send = (...texts: string[]) => replicas.send([...orphan, ...texts], { transaction: true });
+  assert.match(send('COMMIT', owner), /FOREIGN KEY constraint failed/);
+  assert.deepEqual(replicas.rows('SELECT count(*) FROM pet'), [[2]]);
+  assert.doesNotMatch(send(owner, 'COMMIT'), /error/);
+  assert.deepEqual(replicas.rows('SELECT count(*) FROM pet'), [[3]]);
+});

@@ -1,25 +1,22 @@
 // Loads and backups with concurrent writes, leader changes and absent nodes. The tests share one
 // cluster, and the last one kills its leader.
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent, request } from 'node:https';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { after, before, type TestContext, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
-import { promisify } from 'node:util';
 import Database from 'better-sqlite3';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, eventually, retryDuringElection, timeoutMs } from '#test/e2e/support/cluster.ts';
+import { Cluster, eventually, retryDuringElection, stockade } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { joins, tables, totalRows } from './chinook-queries.ts';
 
 const script = join(import.meta.dirname, '../../data/chinook/Chinook_Sqlite.sql');
-const loader = join(import.meta.dirname, '../../../tools/traffic/load-sql.ts');
 
 let cluster: Cluster;
 
@@ -110,13 +107,10 @@ const countRows = async (cluster: Cluster, at: number, table: string): Promise<u
     await cluster.query(at, `SELECT count(*) FROM ${table}`, 'none').catch(() => undefined)
   )?.[0]?.[0];
 
-test('15,607 rows in 11 tables: counts and ten joins are equal on all nodes and in SQLite', async (t) => {
-  // Authorizing it all in one request could exceed the reader's time limit on a busy machine.
-  const args = ['--cluster', join(cluster.directory, 'cluster.json'), '--bulk', '5'];
-  const { stdout } = await promisify(execFile)(process.execPath, [loader, script, ...args], {
-    timeout: timeoutMs,
-  });
-  t.diagnostic(stdout.trim().split('\n').at(-1) ?? '');
+test('15,607 rows in 11 tables: counts and ten joins are equal on all nodes and in SQLite', async () => {
+  const args = ['restore', script, '--force', '--in-steps', '--data', cluster.directory];
+  const { code, stderr } = await stockade(args);
+  assert.equal(code, 0, stderr);
   using database = new DatabaseSync(':memory:');
   database.exec(readFileSync(script, 'utf8'));
   const [[applied] = []] = await cluster.query(0, 'SELECT count(*) FROM Track', 'strong');

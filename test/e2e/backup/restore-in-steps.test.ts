@@ -60,9 +60,12 @@ test('after a failed statement, the import says how far it came, and goes on fro
   assert.match(failed.stderr, /line 15003 of the SQL text: CHECK constraint failed/);
   const [, line] = /statements, before line (\d+), are applied/.exec(failed.stderr) ?? [];
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM fixed'), [[Number(line) - 4]]);
-  const resumed = await stockade(
-    argumentsFor(dump, '--in-steps', ...resumeOptionIn(failed.stderr)),
-  );
+  const resume = (script: string) =>
+    stockade(argumentsFor(script, '--in-steps', ...resumeOptionIn(failed.stderr)));
+  const shifted = await resume(`SELECT 1;\n${dump}`);
+  assert.equal(shifted.code, 5);
+  assert.match(shifted.stderr, /are not those that were applied/);
+  const resumed = await resume(dump);
   assert.equal(resumed.code, 0, resumed.stderr);
   await assertComplete('fixed', rows);
 });
@@ -106,17 +109,22 @@ test('a file that cannot be applied in steps is refused before its first', async
   );
 });
 
-test('the command warns if, and only if, the text runs on a copy', async () => {
-  const warning = /Writes will stop for about \d+ s\.\n.*--in-steps/;
-  const tooLong = `SELECT length('${'x'.repeat(17 * 2 ** 20)}');`;
-  for (const [script, warns] of [
-    [dumpOf('whole', 3 * rowsPerStep), false],
-    [shadowTables, true],
-    [tooLong, true],
+test('the command warns if, and only if, the text runs on a copy, and advises steps only if they work', async () => {
+  const warning = /Writes will stop for about \d+ s/;
+  const tooLong = (mib: number) => `SELECT length('${'x'.repeat(mib * 2 ** 20)}');`;
+  for (const [script, warns, advises] of [
+    [dumpOf('whole', 3 * rowsPerStep), false, false],
+    [shadowTables, true, false],
+    [tooLong(17), true, false],
+    [tooLong(9).repeat(2), true, true],
   ] as const) {
     const { code, stderr } = await stockade(argumentsFor(script));
     assert.equal(code, 0, stderr);
-    assert.equal(warning.test(stderr), warns, stderr);
+    assert.deepEqual(
+      [warning.test(stderr), stderr.includes('--in-steps')],
+      [warns, advises],
+      stderr,
+    );
   }
   await assertComplete('whole', 3 * rowsPerStep);
 });

@@ -308,7 +308,7 @@ test('a backup is a valid, private file that appears only when complete', async 
   const text = join(directory, 'dump.sql.gz');
   writeFileSync(text, gzipSync(dumped.stdout));
   const unpacked = await shell([], `.restore ${text}\n`);
-  assert.match(unpacked.stderr, /the load did not complete: table greeting already exists/);
+  assert.match(unpacked.stderr, /table greeting already exists.*--replace/s);
   const withoutForce = await stockade(['restore', file, '--server', cluster.directory]);
   assert.equal(withoutForce.code, 5);
   assert.match(withoutForce.stderr, /stockade backup before-restore\.sqlite\), then pass --force/);
@@ -327,7 +327,7 @@ test('a backup is a valid, private file that appears only when complete', async 
   );
 });
 
-test('restore and .restore both report an incomplete SQL load', async () => {
+test('restore and .restore both report a failed SQL load', async () => {
   const good = join(directory, 'good.sql');
   const bad = join(directory, 'bad.sql');
   const empty = join(directory, 'empty.sqlite');
@@ -343,7 +343,7 @@ test('restore and .restore both report an incomplete SQL load', async () => {
     assert.equal(loaded.code, 0, loaded.stderr);
     const refused = await restore(bad);
     assert.notEqual(refused.code, 0);
-    assert.match(refused.stderr, /the load did not complete: no such table: nowhere/);
+    assert.match(refused.stderr, /line 1 of the SQL text: no such table: nowhere/);
     const emptyLoad = await restore(empty);
     assert.notEqual(emptyLoad.code, 0);
     assert.match(emptyLoad.stderr, /empty\.sqlite is empty/);

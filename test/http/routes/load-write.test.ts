@@ -1,4 +1,4 @@
-// Long SQL text as one ordinary write: what it costs, and that it does what it does on a copy.
+// SQL text as one ordinary write: what it costs, and that it does what it does on a copy.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { systemFiles } from '#base/io/file-system.ts';
@@ -91,7 +91,7 @@ const literals =
 const succeeding = [
   `CREATE TABLE v(a, t TEXT, n NUMERIC, r REAL);
     ${literals.map((one) => `INSERT INTO v VALUES(${[one, one, one, one].join()});`).join('')}
-    INSERT INTO v(a) VALUES(1), (NULL), ('x'); UPDATE v SET t = "none" WHERE t IS NULL; SELECT 1;`,
+    INSERT INTO v(a) VALUES(?), (:a), (?7); INSERT INTO v(a) VALUES(1), (NULL), ('x'); UPDATE v SET t = "none" WHERE t IS NULL; SELECT 1;`,
   // As sqlite3 and rqlite dump: children before parents, and counters before their table.
   `PRAGMA foreign_keys=OFF; BEGIN TRANSACTION; DELETE FROM sqlite_sequence;
     INSERT INTO sqlite_sequence VALUES('parent',70);
@@ -100,7 +100,7 @@ const succeeding = [
     ANALYZE sqlite_schema; INSERT INTO sqlite_stat1 VALUES('child',NULL,'2');
     PRAGMA user_version=3; PRAGMA journal_mode=OFF; PRAGMA integrity_check; COMMIT;
     PRAGMA foreign_keys=OFF;`,
-  'BEGIN; PRAGMA foreign_keys=OFF; DELETE FROM parent WHERE id = 8; COMMIT;',
+  'BEGIN; PRAGMA foreign_keys=ON; DELETE FROM parent WHERE id = 8; PRAGMA foreign_keys=OFF; COMMIT;',
   `BEGIN; INSERT INTO parent(n) VALUES(1); COMMIT; BEGIN; INSERT INTO parent(n) VALUES(2); ROLLBACK;
     SAVEPOINT s; DELETE FROM v; ROLLBACK TO s; RELEASE s; INSERT INTO child VALUES(71);`,
   `INSERT INTO parent VALUES(7, 1) ON CONFLICT DO UPDATE SET n = n + 5 WHERE n = 0;
@@ -118,16 +118,20 @@ const failing = [
   'DELETE FROM v;\nCREATE TABLE parent(a);\nDELETE FROM child;',
   "DELETE FROM v;\nINSERT INTO nope VALUES('a');\nCREATE TABLE nope(a);",
   'BEGIN; PRAGMA defer_foreign_keys=ON; INSERT INTO child VALUES(404);\nCOMMIT;',
+  'BEGIN; PRAGMA foreign_keys=OFF;\nDELETE FROM parent; COMMIT;',
+  'SAVEPOINT s; PRAGMA foreign_keys=OFF;\nDELETE FROM parent; RELEASE s;',
+  'PRAGMA defer_foreign_keys=ON; INSERT INTO child VALUES(404);\nPRAGMA defer_foreign_keys=OFF; DELETE FROM v;',
+  'DELETE FROM v;\nBEGIN\nDELETE FROM child; COMMIT;',
+  'DELETE FROM v;\nSAVEPOINT s;',
   "DELETE FROM v;\nATTACH ':memory:' AS other;",
 ];
 
-test('long text has the same response and effect as one write and on a copy', async (t) => {
+test('text has the same response and effect as one write and on a copy', async (t) => {
   const [writing, copying] = await openTwo(t);
   for (const statements of [...succeeding, ...failing]) {
-    const script = `${padding}\n${statements}`;
     const [written, copied] = await Promise.all([
-      load(writing, script, '?plan=write'),
-      load(copying, script, '?plan=copy'),
+      load(writing, statements, '?plan=write'),
+      load(copying, statements, '?plan=copy'),
     ]);
     const expected = failing.includes(statements) ? /applied no: line \d/ : /^\{"results":\[\{/;
     assert.match(copied, expected, statements);
@@ -146,7 +150,6 @@ test('text that cannot be one write runs on a copy, unless the plan forbids that
       : propose(write);
   for (const [statements, limits] of [
     ['CREATE TABLE a(x);', 1],
-    ['CREATE TABLE c(x); INSERT INTO c VALUES(?);', 0],
     ['CREATE VIRTUAL TABLE d USING rtree(id, l, h); CREATE TABLE IF NOT EXISTS d_rowid(a);', 0],
   ] as const) {
     const before = contentOf(server);

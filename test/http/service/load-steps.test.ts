@@ -5,6 +5,7 @@ import { CodedError } from '#base/errors.ts';
 import { resultOf } from '#http/service/data-request.ts';
 import { LoadReplication } from '#http/service/load.ts';
 import { commandKindOf } from '#protocol/command-kind.ts';
+import { refusedFileResult } from '#protocol/load-errors.ts';
 import { decodeLoadStep } from '#protocol/load-step.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 
@@ -53,6 +54,20 @@ test('a load whose last reply was lost and which replicas have forgotten has an 
     read: () => Promise.resolve(Buffer.alloc(1)),
   });
   await assert.rejects(sending, { code: 'result_lost', details: { applied: 'unknown' } });
+});
+
+test('a file that the replicas refuse is a bad request, and another refusal may pass', async () => {
+  for (const [json, code] of [
+    [refusedFileResult, 'bad_request'],
+    [Buffer.alloc(0), 'queue_full'],
+  ] as const) {
+    const sending = new LoadReplication(
+      { user: 'ada', requestId: 'r' },
+      () => 0,
+      () => Promise.resolve(resultOf(json, 1, 'a reason')),
+    ).send({ baseIndex: 0, bytes: 0, digest: Buffer.alloc(32), read: () => assert.fail() });
+    await assert.rejects(sending, { code });
+  }
 });
 
 test('SQL text whose result was lost is not reported as applied', async (t) => {

@@ -1,0 +1,27 @@
+// A script has the effect that it has in SQLite, or it fails, whichever way it is sent.
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { compareCase, type Verdict } from './compare.ts';
+import { caseOf } from './generate.ts';
+import { knownCases } from './known-cases.ts';
+import { openTarget } from './target.ts';
+
+const targets = {
+  withKeys: await openTarget({ after }, true),
+  withoutKeys: await openTarget({ after }, false),
+};
+
+const assertAllowed = (verdicts: readonly Verdict[]): void => {
+  for (const { way, outcome, fault } of verdicts)
+    assert.equal(fault, undefined, `${way}: ${outcome}\n${fault}`);
+};
+
+for (const known of knownCases) {
+  test(`${known.name} agrees with SQLite`, async () =>
+    assertAllowed(await compareCase(targets, known, 1, known.only)));
+}
+
+test('random scripts agree with SQLite', async () => {
+  for (const seed of [1, 2, 5, 8, 14, 19])
+    assertAllowed(await compareCase(targets, caseOf(seed), seed));
+});

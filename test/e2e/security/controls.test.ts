@@ -3,6 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { tmpdir } from 'node:os';
@@ -75,6 +76,7 @@ const pipeline =
       ],
     });
 const shellPath = '/db/pipeline';
+const repeatablePath = '/v3/repeatable';
 const executeEach = (statements: readonly object[]) =>
   statements.map((stmt) => ({ type: 'execute', stmt }));
 
@@ -142,6 +144,15 @@ const ways: readonly Way[] = [
     run: pipeline(
       (statements) => executeEach([{ sql: 'BEGIN' }, ...statements, { sql: 'COMMIT' }]),
       shellPath,
+    ),
+  },
+  { name: 'repeatable-execute', perms: writer, run: pipeline(executeEach, repeatablePath) },
+  {
+    name: 'repeatable-transaction',
+    perms: transactor,
+    run: pipeline(
+      (statements) => executeEach([{ sql: 'BEGIN' }, ...statements, { sql: 'COMMIT' }]),
+      repeatablePath,
     ),
   },
   {
@@ -280,6 +291,7 @@ const compileHang = () => {
 let cluster: Cluster;
 let issuer: OidcIssuer;
 let usersCreated = 0;
+let mark: string;
 
 before(async () => {
   issuer = await OidcIssuer.start();
@@ -291,6 +303,8 @@ db.extensions: ${JSON.stringify(needsCompiler.skip ? [] : [compileHang()])}
   cluster = await startPatientCluster(2, settings);
   writeFileSync(join(cluster.directory, 'issuer.crt'), issuer.ca);
   await cluster.execute(0, ['CREATE TABLE t(v)', "INSERT INTO t VALUES ('seed')"]);
+  const empty = { headers: { 'idempotency-key': 'k' }, body: '{"requests":[]}' };
+  mark = String((await cluster.request(0, repeatablePath, empty)).headers['stockade-mark']);
 });
 after(async () => {
   issuer.close();
@@ -373,7 +387,14 @@ const run = (
           user: undefined,
           timeoutMs,
           // A revocation closes the connection, so it must not be shared.
-          headers: { authorization: user[credential], connection: 'close' },
+          headers: {
+            authorization: user[credential],
+            connection: 'close',
+            ...(path === repeatablePath && {
+              'idempotency-key': randomUUID(),
+              'stockade-mark': mark,
+            }),
+          },
           body: typeof body === 'string' ? body : JSON.stringify(body),
         })
         .catch((error: NodeJS.ErrnoException) => {

@@ -343,7 +343,7 @@ groups:
         labels: { severity: page, alarm: archive_forked }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Run `stockade status` on that node to see the message. Two clusters, or a node and its copy, use one store. Stop one, and discard its objects. See docs/guides/backups.md#resolving-a-fork"
+          action: "Run `stockade status` on that node to see the message. Two clusters, or a node and its copy, use one store, or the cluster has started without writes that the store has. Save the history that you do not keep, and discard it. See docs/guides/backups.md#resolving-a-fork"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="rebuild_failed"} == 1
         labels: { severity: page, alarm: rebuild_failed }

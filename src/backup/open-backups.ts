@@ -24,6 +24,7 @@ import { Drills } from './drill/drills.ts';
 import type { ArchiveIdentity } from './lineage/records.ts';
 import { ScheduledBackups } from './scheduled/scheduled-backups.ts';
 import { SharedStore } from './sharing/shared-store.ts';
+import type { Retention } from './store/catalog.ts';
 import { readStoreSettings } from './store/open-store.ts';
 import { StoreWatch } from './watch/store-watch.ts';
 
@@ -41,6 +42,11 @@ export interface BackupsOptions
   readonly storeFile: FileReader;
   readonly effects: NodeEffects;
 }
+
+const unsetRetention = ({ givenTexts }: NodeConfig): readonly (keyof Retention)[] => [
+  ...('backup.auto.keepFor' in givenTexts ? [] : (['periodMs'] as const)),
+  ...('backup.auto.keep' in givenTexts ? [] : (['count'] as const)),
+];
 
 /** Returns undefined if not configured. @throws CodedError `config_invalid`, `file_permissions` */
 export const openBackups = ({
@@ -77,7 +83,7 @@ export const openBackups = ({
     compress,
     vacuum,
     readBack,
-    keep: { count: keep, periodMs: keepFor },
+    keep: { count: keep, periodMs: keepFor, unset: unsetRetention(config) },
     intervalMs: interval,
     intervalMaxMs,
   };

@@ -482,9 +482,13 @@ export const sections = {
       keepFor: duration(
         '7d',
         [1000, 100 * yearMs],
-        'Every moment of this period can be restored; what is older is deleted. `off` keeps everything.',
+        'Every moment of this period can be restored; what is older is deleted. `off` keeps everything. If it is not set, a longer period that the store has recorded applies.',
       ),
-      keep: integer(1, [1, 100_000], 'Number of newest backups that are kept beyond `keepFor`.'),
+      keep: integer(
+        1,
+        [1, 100_000],
+        'Number of newest backups that are kept beyond `keepFor`. If it is not set, a higher number that the store has recorded applies.',
+      ),
       drillInterval: duration(
         '24h',
         [1000, yearMs],

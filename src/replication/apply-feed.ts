@@ -363,12 +363,12 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
       this.#bytesInFlight -= bytes;
       this.#onApplied(batch, entries);
     };
+    this.#followTime(entries, candidates === this.#executed);
     if (candidates === this.#executed) {
       this.#executed = undefined;
       onResult(writer.calls.commit(), done);
       return;
     }
-    this.#followTime(entries);
     const { configurations, sequencer } = this.#options;
     const frame = entries.map((entry): CommittedEntry => {
       const { index, term, kind } = entry;
@@ -379,10 +379,13 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
   }
 
   /** Sets cluster time from the last command, so that it continues if this node becomes leader. */
-  #followTime(entries: readonly Entry[]): void {
+  #followTime(entries: readonly Entry[], isOwn: boolean): void {
     const last = entries.findLast(({ kind }) => kind === 'command');
+    if (last === undefined) return;
     try {
-      if (last) this.clusterClock.continueFrom(decodeProposal(last.data).clusterTimeMs);
+      const { clusterTimeMs } = decodeProposal(last.data);
+      if (isOwn) this.clusterClock.noteOwnCommand(clusterTimeMs);
+      else this.clusterClock.continueFrom(clusterTimeMs);
     } catch {
       // The writer gets the same entry and reports the error. Throwing here would end the node.
     }

@@ -6,10 +6,19 @@
 /** Over 100,000 years. Only a forged time gets here, and counting on would overflow. */
 const clusterTimeMsMax = 2 ** 52;
 
+/** Cluster time at some moment, and in the last command that the node had applied by then. */
+export interface ClockReading {
+  readonly commandMs: number;
+  readonly nowMs: number;
+}
+
 /** A node's reading of cluster time. The writer has none, so a hijacked one cannot move it. */
 export class ClusterClock {
+  /** From before a restart (saved-clock.ts). It counts only while its command is the last. */
+  saved: ClockReading | undefined;
   readonly #monotonicMs: () => number;
   #offsetMs = 0;
+  #commandMs = 0;
 
   /** @param clusterTimeMs the cluster time of the last applied entry */
   constructor(monotonicMs: () => number, clusterTimeMs: number) {
@@ -22,6 +31,15 @@ export class ClusterClock {
     return Math.floor(this.#monotonicMs()) + this.#offsetMs;
   }
 
+  reading(): ClockReading {
+    return { commandMs: this.#commandMs, nowMs: this.nowMs() };
+  }
+
+  /** For a command that has its time from this clock, which therefore goes on unchanged. */
+  noteOwnCommand(clusterTimeMs: number): void {
+    this.#commandMs = clusterTimeMs;
+  }
+
   /**
    * Sets the clock to the time in a command from the log. The reading may move back, if this node
    * has counted time that the command's leader did not. Keeping the higher reading would make that
@@ -31,7 +49,8 @@ export class ClusterClock {
    */
   continueFrom(clusterTimeMs: number): void {
     const isPossible = clusterTimeMs >= 0 && clusterTimeMs < clusterTimeMsMax;
-    const startMs = isPossible ? Math.floor(clusterTimeMs) : 0;
+    this.#commandMs = isPossible ? Math.floor(clusterTimeMs) : 0;
+    const startMs = this.saved?.commandMs === this.#commandMs ? this.saved.nowMs : this.#commandMs;
     this.#offsetMs = startMs - Math.floor(this.#monotonicMs());
   }
 }

@@ -44,6 +44,7 @@ import { RaftClock } from '#replication/raft-clock.ts';
 import { RaftDriver } from '#replication/raft-driver.ts';
 import { RaftMetrics } from '#replication/raft-metrics.ts';
 import { ReadRounds } from '#replication/read-rounds.ts';
+import { keepClockSaved } from '#replication/saved-clock.ts';
 import { LeaderTransactions } from '#replication/transactions/transactions.ts';
 import { WritePath } from '#replication/write-path.ts';
 import { WriterActivity } from '#replication/writer-activity.ts';
@@ -456,6 +457,14 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
         log,
       })
     : undefined;
+  keepClockSaved({
+    dataDirectory: directory,
+    clusterClock: feed.clusterClock,
+    isCurrent: () => feed.settledIndex >= raft.lastIndex,
+    keepForMs: config.backup.auto.keepFor,
+    files,
+    tasks,
+  });
   opened.use(tasks);
 
   const viewRefreshMs = Math.min(viewRefreshMsMax, config.raft.heartbeatMs / 2);

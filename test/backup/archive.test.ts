@@ -236,7 +236,10 @@ test('small segments are merged, also under a reader, and overlaps do no harm', 
     entries.push(...database.pending);
     await database.archive();
   }
-  await eventually('the parts are removed', async () => (await store.list()).length === 2 + 6);
+  await eventually(
+    'the parts are removed',
+    async () => (await readCatalog(store)).segments.length === 6,
+  );
   const { value: first } = await readEntries({ store, identities: [] }, before, base + 1).next();
   assert.equal(first?.[0]?.index, base + 2);
   // A deposed leader stores some entries again.

@@ -16,7 +16,7 @@ import { systemFiles } from '#base/io/file-system.ts';
 import { logIndex, term } from '#raft/types.ts';
 import { commandEntry, effects, temporaryDirectory } from '#test/db/support.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
-import { ArchivedDatabase, cluster, dayMs, oneTable, startSqlite } from './support.ts';
+import { ArchivedDatabase, cluster, dayMs, flipByte, oneTable, startSqlite } from './support.ts';
 
 const drill = async (
   t: TestContext,
@@ -44,14 +44,6 @@ const drill = async (
 };
 
 const success = { checked: 'restore', corrupt: [] };
-
-/** Returns a function that undoes it. */
-const flipByte = (path: string): (() => void) => {
-  const content = readFileSync(path);
-  const at = content.length >> 1;
-  writeFileSync(path, content.with(at, content.readUInt8(at) ^ 1));
-  return () => writeFileSync(path, content);
-};
 
 /** Backups a day apart, each followed by a segment. Returns their paths in that order. */
 const withBackups = async (t: TestContext, count: number, statements?: readonly string[]) => {
@@ -91,6 +83,18 @@ test('an older object is found in one of seven rounds, and is then known', async
   const { corrupt, fault } = await drill(t, store, known);
   assert.deepEqual([corrupt.length, fault], [1, undefined]);
   undo();
+  assert.deepEqual(await drill(t, store, known), success);
+});
+
+test('a drill fails as long as the newest backup is corrupt or missing', async (t) => {
+  const { database, store, paths } = await withBackups(t, 2, oneTable);
+  const [, , newest = ''] = paths;
+  const known = { corrupt: [basename(newest)] };
+  flipByte(newest);
+  assert.equal((await drill(t, store, known)).fault?.code, 'corrupt');
+  rmSync(newest);
+  assert.match((await drill(t, store)).fault?.message ?? '', /is missing/);
+  await database.backUp();
   assert.deepEqual(await drill(t, store, known), success);
 });
 

@@ -4,6 +4,7 @@ import { readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { SegmentWriter } from '#backup/archive/segments.ts';
+import type { ConfiguredRetention } from '#backup/lineage/policy.ts';
 import { announceCluster, findPredecessor } from '#backup/lineage/predecessor.ts';
 import { updateRecords } from '#backup/lineage/records.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
@@ -12,7 +13,7 @@ import { systemFiles } from '#base/io/file-system.ts';
 import type { ArchivePosition } from '#protocol/member.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { stockade } from '#test/e2e/support/cluster.ts';
-import { ArchivedDatabase, dayMs, oneTable, refusal, restoreFrom } from './support.ts';
+import { ArchivedDatabase, dayMs, flipByte, oneTable, refusal, restoreFrom } from './support.ts';
 
 // In the opposite order of their creation, which therefore cannot come from their names.
 const [a, b, c] = ['ffffffff', 'bbbbbbbb', '11111111'];
@@ -42,6 +43,7 @@ const openSharedStore = (t: TestContext) => {
       database,
       write,
       backUp,
+      run: (keep: ConfiguredRetention) => database.take({ ...identity, keep }, store),
       fork: async () => (await updateRecords(store, await readCatalog(store), identity)).fork,
       /** A day passes, with a write and a backup at its end. */
       passDay: async (periodMs: number): Promise<void> => {
@@ -158,6 +160,57 @@ test("retention counts a predecessor's backups as older backups of its successor
   assert.equal((await restore()).content, third.database.contentHash());
 });
 
+const unset = { count: 1, periodMs: 7 * dayMs, unset: ['periodMs', 'count'] } as const;
+
+/** `a` has five backups, ten days apart. Its successor `b` has run for eight days. */
+const withSuccessor = async (t: TestContext, change?: (paths: readonly string[]) => void) => {
+  const { path, start, announce, newest, namesOf } = openSharedStore(t);
+  const first = await start(a);
+  for (let backup = 1; backup < 5; backup++) {
+    first.database.advanceClock(9 * dayMs);
+    await first.passDay(90 * dayMs);
+  }
+  const pathsOf = (id: string) => namesOf(id).map((name) => join(path, name));
+  change?.(pathsOf(a));
+  const second = await announce(b, await newest(), 42);
+  await second.run(unset);
+  second.database.advanceClock(8 * dayMs);
+  const backupsOfFirst = () => namesOf(a).filter((name) => name.endsWith('.json')).length;
+  return { second, backupsOfFirst, pathsOf };
+};
+
+test("a successor without settings applies its predecessor's retention", async (t) => {
+  const { second, backupsOfFirst } = await withSuccessor(t);
+  assert.equal((await second.run(unset)).pruneError, '');
+  assert.equal(backupsOfFirst(), 5);
+  second.database.advanceClock(53 * dayMs);
+  await second.run(unset);
+  assert.equal(backupsOfFirst(), 4);
+  const { policy } = await second.run({ count: 1, periodMs: dayMs });
+  assert.deepEqual([backupsOfFirst(), policy.earlier?.periodMs], [0, 90 * dayMs]);
+});
+
+test('a predecessor that has recorded no retention keeps its backups until keepFor is set', async (t) => {
+  const { second, backupsOfFirst } = await withSuccessor(t, (paths) => {
+    for (const path of paths) if (path.includes('-retention-')) rmSync(path);
+  });
+  assert.match((await second.run(unset)).pruneError, /Set backup.auto.keepFor/);
+  assert.equal(backupsOfFirst(), 5);
+  assert.equal((await second.run({ ...unset, unset: ['count'] })).pruneError, '');
+  assert.equal(backupsOfFirst(), 0);
+});
+
+test("a predecessor's damaged backup replaces nothing, and is reported", async (t) => {
+  const { second, backupsOfFirst, pathsOf } = await withSuccessor(t, (paths) => {
+    flipByte(paths.findLast((path) => path.endsWith('.sqlite.gz')) ?? '');
+  });
+  // The successor's own backup is damaged too, so that the predecessor's are needed.
+  flipByte(pathsOf(b).find((path) => path.endsWith('.sqlite.gz')) ?? '');
+  const { pruneError, corrupt } = await second.run({ count: 1, periodMs: dayMs });
+  assert.match(pruneError, /is corrupt.*ffffffff/);
+  assert.deepEqual([corrupt.length, backupsOfFirst()], [1, 2]);
+});
+
 for (const activity of ['writes again', 'is idle']) {
   test(`BAK-08: a predecessor that ${activity} loses no object, and no restore guesses`, async (t) => {
     const { start, newest, restore, namesOf, file } = openSharedStore(t);
@@ -213,7 +266,7 @@ test('clusters without the setting share a store as before', async (t) => {
   const { store } = database;
   const { fork } = await updateRecords(store, await readCatalog(store), { cluster: a });
   assert.equal(fork, '');
-  assert.equal((await store.list()).length, 4);
+  assert.ok(!(await store.list()).some(({ name }) => name.startsWith('stockade-cluster-')));
   await assert.rejects(
     findPredecessor(store, 'directory'),
     refusal('backup_invalid', /2 clusters/),

@@ -9,7 +9,7 @@ import { readCatalog } from '#backup/store/catalog.ts';
 import { manifestNameOf } from '#backup/store/object-names.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { effects, temporaryDirectory } from '#test/db/support.ts';
-import { ArchivedDatabase, cluster, dayMs, oneTable, startSqlite } from './support.ts';
+import { ArchivedDatabase, cluster, dayMs, flipByte, oneTable, startSqlite } from './support.ts';
 
 const minuteMs = 60_000;
 const intervalMs = dayMs / 4;
@@ -54,12 +54,12 @@ class Schedule {
     return result.kind;
   }
 
-  async drill(): Promise<DrillResult> {
+  async drill(round = 0): Promise<DrillResult> {
     const { store, clock } = this.database;
     const { intervalMaxMs } = this.#task;
     let hasRestored = false;
     const result = await runDrill(
-      { cluster, round: 0, corrupt: [], lastRestore: this.#lastRestore, intervalMaxMs },
+      { cluster, round, corrupt: [], lastRestore: this.#lastRestore, intervalMaxMs },
       {
         store,
         identities: [],
@@ -235,4 +235,19 @@ test('a drill that does not restore still finds a corrupt new segment', async (t
   const { corrupt, fault } = await schedule.drill();
   assert.deepEqual([corrupt.map(({ name }) => name), fault?.code], [[basename(path)], 'corrupt']);
   assert.equal(counts.restores, 2);
+});
+
+test('a drill that does not restore finds a corrupt newest backup, in any round', async (t) => {
+  const schedule = new Schedule(t);
+  const { database, counts } = schedule;
+  await schedule.write();
+  const { name } = await database.backUp();
+  for (let round = 0; round < 7; round++) {
+    await schedule.drill();
+    const undo = flipByte(join(database.storePath, name));
+    const restores = counts.restores;
+    const { fault, corrupt } = await schedule.drill(round);
+    assert.deepEqual([fault?.code, corrupt[0]?.name, counts.restores], ['corrupt', name, restores]);
+    undo();
+  }
 });

@@ -203,3 +203,24 @@ test('the leader notices that expired objects cannot be deleted', async (t) => {
   await untilHealthy();
   assert.equal(server.objects.has(abandoned), false);
 });
+
+test('retention that meets a corrupt backup raises the alarm, and another is taken', async (t) => {
+  const { server, database, until, untilHealthy, untilRaised, insert } = await startLeader(t, {
+    'backup.auto.drillInterval': 'off',
+    'backup.auto.interval': '1s',
+    'backup.auto.keepFor': '1s',
+  });
+  const manifests = () => [...server.objects.keys()].filter((name) => name.endsWith('.json'));
+  await untilHealthy();
+  database.advanceClock(1);
+  await insert();
+  await until('there is a second backup', () => manifests().length === 2);
+  const [first, second = ''] = manifests();
+  const content = server.objects.get(second.slice(0, -'.json'.length)) ?? assert.fail();
+  content.writeUInt8(content.readUInt8(100) ^ 1, 100);
+  // Nothing expires while cluster time stands still.
+  database.advanceClock(minuteMs);
+  await untilRaised(/^backup_damaged: the backup is corrupt.*A new backup/);
+  await until('there is a third backup', () => manifests().length === 3);
+  assert.equal(manifests()[0], first);
+});

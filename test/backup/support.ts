@@ -1,8 +1,7 @@
 // A real database, with its backups and archive in a directory store, on a simulated clock.
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { TestContext } from 'node:test';
 import { type ArchiveSource, SegmentWriter } from '#backup/archive/segments.ts';
 import { restoreDatabase } from '#backup/restore/replay.ts';
 import { planRestore, type RestoreTarget } from '#backup/restore/target.ts';
@@ -47,6 +46,14 @@ export const refusal = (code: string, pattern: RegExp) => (error: unknown) => {
   assert.equal(error.code, code, error.message);
   assert.match(error.message, pattern);
   return true;
+};
+
+/** Changes one bit of a file. Returns a function that undoes it. */
+export const flipByte = (path: string): (() => void) => {
+  const content = readFileSync(path);
+  const at = content.length >> 1;
+  writeFileSync(path, content.with(at, content.readUInt8(at) ^ 1));
+  return () => writeFileSync(path, content);
 };
 
 /** The hash of user data only. Replicas also compare ANALYZE statistics. */
@@ -109,7 +116,7 @@ export class ArchivedDatabase {
   /** The CPU time that the writer measures for a write. */
   writeCpuMs = 0;
   #cpuMs = 0;
-  readonly #t: TestContext;
+  readonly #t: CleanupScope;
   readonly #writer: Writer;
   readonly #segments: SegmentWriter;
   readonly #replay = new ReplayEstimate({
@@ -122,7 +129,7 @@ export class ArchivedDatabase {
   #errorMs = 0;
 
   /** @param statements create the data; by default, every kind of object */
-  constructor(t: TestContext, statements?: readonly TestStatement[]) {
+  constructor(t: CleanupScope, statements?: readonly TestStatement[]) {
     this.#t = t;
     this.directory = temporaryDirectory(t);
     this.storePath = temporaryDirectory(t);

@@ -6,7 +6,7 @@ import { type TestContext, test } from 'node:test';
 import { gunzipSync } from 'node:zlib';
 import { fetchChunks } from '#backup/fetch-backup.ts';
 import type { BackupStore } from '#backup/store/backup-store.ts';
-import { expiredObjects, readCatalog } from '#backup/store/catalog.ts';
+import { readCatalog } from '#backup/store/catalog.ts';
 import { backupFrom, manifestNameOf, readManifest } from '#backup/store/object-names.ts';
 import { openStore, readStoreSettings } from '#backup/store/open-store.ts';
 import { CodedError } from '#base/errors.ts';
@@ -99,7 +99,10 @@ test('retention keeps what its period needs, the newest backups and other object
       expected,
     );
     assert.equal(catalog.segments.length, segments);
-    assert.equal(readdirSync(storePath).length, others.length + 2 * backups + segments);
+    assert.equal(
+      readdirSync(storePath).length,
+      others.length + 2 * backups + segments + catalog.markers.length,
+    );
   };
   for (let day = 0; day < 6; day++) await passDay(5);
   await assertKept(5, 4);
@@ -109,14 +112,11 @@ test('retention keeps what its period needs, the newest backups and other object
   const restored = await database.restore({ cluster, to: periodStartMs });
   assert.equal(restored.index, days.at(-4)?.index);
 
-  const catalog = await readCatalog(store, cluster);
-  const farFuture = { wallMs: 9e12, clusterTimeMs: 9e12 };
-  const expired = await expiredObjects(store, catalog, { count: 1, periodMs: 1 }, farFuture);
-  assert.ok(!expired.includes(days.at(-1)?.name ?? ''), 'the newest is kept at any age');
-  assert.deepEqual(
-    await expiredObjects(store, catalog, { count: 1, periodMs: undefined }, farFuture),
-    [],
-  );
+  database.advanceClock(1000 * dayMs);
+  await database.take({ keep: { count: 1, periodMs: undefined } });
+  await assertKept(4, 4);
+  await database.take({ keep: { count: 1, periodMs: 1 } });
+  await assertKept(1, 1);
 });
 
 test('a backup corrupted by the store gets no manifest and is removed', async (t) => {
@@ -132,7 +132,7 @@ test('a backup corrupted by the store gets no manifest and is removed', async (t
     },
   };
   await assert.rejects(database.take({}, damaging), (error) => error instanceof CodedError);
-  assert.deepEqual(readdirSync(storePath), []);
+  assert.deepEqual(readdirSync(storePath), ['stockade-retention-01234567-0-1']);
 });
 
 test('a corrupt, truncated, oversized, mismatching or non-database backup is refused', async (t) => {
@@ -183,14 +183,17 @@ test('an S3 backup is signed and verified, and a failure leaves no objects', asy
   const store = await openStore(settings, systemFiles, new AbortController().signal);
   t.after(() => store.close());
   const { name, content } = await database.backUp({}, store);
-  assert.deepEqual([...server.objects.keys()].sort(), [`a/b/${name}`, `a/b/${name}.json`]);
+  const objects = [name, `${name}.json`, 'stockade-retention-01234567-0-1'].map(
+    (one) => `a/b/${one}`,
+  );
+  assert.deepEqual([...server.objects.keys()].sort(), objects);
   assert.equal(content, database.contentHash());
   database.advanceClock(2000);
   database.write(['CREATE TABLE other(a)']);
   server.fault = ({ method, url }) =>
     method === 'PUT' && url.includes('.json') ? { status: 403, code: 'AccessDenied' } : undefined;
   await assert.rejects(database.take({}, store), refusal('store_failed', /AccessDenied/));
-  assert.deepEqual([...server.objects.keys()].sort(), [`a/b/${name}`, `a/b/${name}.json`]);
+  assert.deepEqual([...server.objects.keys()].sort(), objects);
   server.fault = ({ method }) =>
     method === 'DELETE' ? { status: 403, code: 'AccessDenied' } : undefined;
   const keep = { count: 1, periodMs: 1 };

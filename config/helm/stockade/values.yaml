@@ -59,7 +59,8 @@ backups:
   # The CA of the endpoint as PEM, if it is a private one.
   ca: ""
   interval: 6h
-  keepFor: 7d
+  # If not set: 7d, or the longer period that the store has recorded.
+  # keepFor: 30d
   # Restore the store's newest state when all volumes are empty.
   rebuild: true
   # NetworkPolicy rules that lead to the store. By default, the endpoint's port at any address.

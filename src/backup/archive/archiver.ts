@@ -532,7 +532,7 @@ export class Archiver extends EventEmitter<{ started: []; forked: []; moved: [] 
       },
       // The run may have entries that a recovery has replaced, or the old cluster may add some.
       isRecovered: (last, startIndex) =>
-        epochOf(last.lastTerm) !== epochOf(raft.softState.term) ||
+        epochOf(last.lastTerm) < epochOf(raft.softState.term) ||
         (neutralizedIndex > 0 && startIndex < neutralizedIndex),
     };
   }

@@ -103,7 +103,7 @@ export class Drills {
     const last = archiver.findings.drill;
     const result = await this.#drill(round, signal);
     const { corrupt, fault, restore } = result;
-    if (corrupt.length > 0 || this.#knownCorrupt().length > 0) watch.setCorrupt(corrupt);
+    if (corrupt.length > 0 || watch.corrupt.length > 0) watch.setCorrupt(corrupt);
     if (fault !== undefined) {
       const mayRepair = this.#task.consecutiveFailures < repairsMax;
       if (fault.code === 'backup_invalid' && mayRepair) watch.requestRepair();
@@ -127,7 +127,7 @@ export class Drills {
   }
 
   async #drill(round: number, signal: AbortSignal): Promise<DrillResult> {
-    const { archiver, identity, intervalMaxMs, files, log } = this.#options;
+    const { archiver, watch, identity, intervalMaxMs, files, log } = this.#options;
     const store = this.#options.store();
     const directory = newBackupPath(this.#options);
     const job = startJob<DrillService>(
@@ -145,13 +145,8 @@ export class Drills {
     // After a failure, only a restore shows that its cause is gone.
     const lastRestore =
       this.#task.consecutiveFailures > 0 ? undefined : archiver.findings.drill?.restore;
-    const corrupt = this.#knownCorrupt();
+    const corrupt = watch.corrupt.map(({ name }) => name);
     const task = { cluster: identity().cluster, round, corrupt, lastRestore, intervalMaxMs };
     return job.calls.drill({ task, store, directory }).finally(job.release);
-  }
-
-  #knownCorrupt(): readonly string[] {
-    const { damage } = this.#options.archiver.findings;
-    return damage.filter(({ kind }) => kind === 'corrupt').map(({ name }) => name);
   }
 }

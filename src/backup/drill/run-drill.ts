@@ -7,8 +7,8 @@ import { type ReplayOptions, restoreUnhashed } from '#backup/restore/replay.ts';
 import { selectHistory } from '#backup/restore/target.ts';
 import { replayStage, type Stage, stagesOf, verifyStages } from '#backup/restore/verify.ts';
 import { writeObject } from '#backup/store/backup-store.ts';
-import { type Catalog, readCatalog, withoutObjects } from '#backup/store/catalog.ts';
-import { type Damage, findCorruption } from '#backup/store/damage.ts';
+import { type Catalog, inLogOrder, readCatalog, withoutObjects } from '#backup/store/catalog.ts';
+import { type Damage, findCorruption, missingBackup } from '#backup/store/damage.ts';
 import {
   type Backup,
   readManifest,
@@ -56,7 +56,7 @@ export interface DrillResult {
   readonly restore?: DrillRestore;
   /** All objects that are known to be corrupt. */
   readonly corrupt: readonly Damage[];
-  /** Absent if the drill succeeded. `corrupt` stands for a corrupt object that was not known. */
+  /** Absent if the drill succeeded. `corrupt` means new damage, or a damaged newest backup. */
   readonly fault?: { readonly code: ErrorCode | 'corrupt'; readonly message: string };
 }
 
@@ -86,7 +86,8 @@ class Drill {
 
   async run(): Promise<DrillResult> {
     const { round, corrupt: known } = this.#task;
-    const { backups, segments } = await this.#list();
+    const catalog = await this.#list();
+    const { backups, segments } = catalog;
     await this.#compareChecksums(
       [...backups, ...segments].filter(
         ({ name }) => known.includes(name) || roundOf(name) === round % roundsPerRotation,
@@ -99,10 +100,19 @@ class Drill {
       ...(this.#restore && { restore: this.#restore }),
       corrupt,
     };
-    const found = corrupt.findLast(({ name }) => !known.includes(name));
+    const found =
+      corrupt.findLast(({ name }) => !known.includes(name)) ??
+      (error ? undefined : this.#damageOfNewest(catalog));
     if (found) return { ...result, fault: { code: 'corrupt', message: `${found.message}.` } };
     if (error) return { ...result, fault: { code: error.code, message: describeFailure(error) } };
     return result;
+  }
+
+  /** The replay leaves out damaged backups, and may have succeeded from an earlier one. */
+  #damageOfNewest({ backups, lost }: Catalog): Damage | undefined {
+    const newest = [...backups, ...lost].sort(inLogOrder).at(-1);
+    if (newest === undefined) return undefined;
+    return lost.includes(newest) ? missingBackup(newest) : this.#corrupt.get(newest.name);
   }
 
   async #list(): Promise<Catalog> {
@@ -123,7 +133,7 @@ class Drill {
     const atMs = Math.floor(this.#options.effects.clock.wallMs());
     if (intervalMaxMs !== undefined) this.#restore = isSkipped ? lastRestore : { atMs, backup };
     const results = isSkipped
-      ? verifyStages(stages.slice(-1), list, (stage) => this.#compareSegments(stage))
+      ? verifyStages(stages.slice(-1), list, (stage) => this.#compareStage(stage))
       : verifyStages(stages, list, (stage) => this.#verify(stage));
     let error: CodedError | undefined;
     for await (const result of results) {
@@ -139,9 +149,8 @@ class Drill {
     return timeUntilDueMs(lastRestore.atMs, intervalMaxMs, nowMs) > 0;
   }
 
-  /** The newest state depends on all of these, and they are smaller than a backup. */
-  async #compareSegments(stage: Stage): Promise<Stage> {
-    await this.#compareChecksums(objectsOf(stage).filter((object) => object !== stage.backup));
+  async #compareStage(stage: Stage): Promise<Stage> {
+    await this.#compareChecksums(objectsOf(stage));
     return stage;
   }
 

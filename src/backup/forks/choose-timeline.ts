@@ -8,7 +8,9 @@
 //    doubt it begins a new one, which costs a backup and is always safe.
 // 2. If a leader's timeline is not the highest, the higher ones are rivals. The caller marks each
 //    as a fork, so that a restore asks the operator instead of returning the rival's data.
-// 3. A cluster that is alone finds no rival, whatever its earlier leaders upload late.
+// 3. So is the highest timeline, if a starting cluster lacks some of its entries: the cluster has
+//    come back from a disk snapshot, or empty. Only `stockade recover` gives up entries on purpose.
+// 4. A cluster that is alone finds no rival, whatever its earlier leaders upload late.
 import type { Segment } from '#backup/store/object-names.ts';
 import { type OwnLog, originOfRun, originOfSegment } from './compare-log.ts';
 import type { KnownEnd, Survey, TimelineSurvey } from './survey.ts';
@@ -107,14 +109,14 @@ const hasBranchedOff = ({ markers, timelines }: Survey, last: Segment): boolean 
     .filter(({ parent, index }) => parent === last.timeline && index >= last.lastIndex)
     .some((branch) => timelines.some(({ timeline }) => timeline === branch.timeline));
 
-/** Foreign entries show a rival only if they were stored while this cluster was running. */
+/** The timelines with foreign entries, among those that the cluster has not already left behind. */
 const findRivalsOfNewTimeline = async ({ timelines }: Survey, own: OwnHistory) => {
   const { known } = own;
   if (known === undefined) {
-    // A cluster that has just started may replace the stored history on purpose, as after a
-    // recovery. Only a timeline that contradicts itself proves that there were two writers.
     const newest = timelines.at(-1);
-    return { rivals: newest?.mixedIndex === undefined ? [] : [newest.timeline], shared: undefined };
+    const isRival = newest !== undefined && (await isRivalAtStart(newest, own));
+    // The samples do not show where the histories part, so the new timeline is no branch.
+    return { rivals: isRival ? [newest.timeline] : [], shared: undefined };
   }
   const rivals: number[] = [];
   let shared: KnownEnd | undefined;
@@ -125,6 +127,13 @@ const findRivalsOfNewTimeline = async ({ timelines }: Survey, own: OwnHistory) =
     if (stored.timeline === known.timeline) shared = { timeline: known.timeline, index };
   }
   return { rivals, shared };
+};
+
+/** After a recovery, only a timeline that contradicts itself proves that there were two writers. */
+const isRivalAtStart = async (stored: TimelineSurvey, own: OwnHistory): Promise<boolean> => {
+  const { end, startIndex, mixedIndex } = stored;
+  if (end !== undefined && own.isRecovered(end.last, startIndex)) return mixedIndex !== undefined;
+  return (await findDivergence(stored, own)) !== undefined;
 };
 
 /**

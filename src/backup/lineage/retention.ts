@@ -2,10 +2,9 @@
 import type { BackupStore } from '#backup/store/backup-store.ts';
 import {
   type Catalog,
+  type Expiry,
   expiredObjects,
-  type Now,
   ofClusters,
-  type Retention,
   unfinishedMsMax,
 } from '#backup/store/catalog.ts';
 import { isStarting, lineageOf } from '#backup/store/lineage.ts';
@@ -26,16 +25,16 @@ export const expiredInLineage = async (
   store: BackupStore,
   all: Catalog,
   id: string,
-  { keep, intervalMs }: { readonly keep: Retention; readonly intervalMs: number },
-  now: Now,
+  intervalMs: number,
+  expiry: Expiry,
 ): Promise<readonly string[]> => {
-  const nowMs = now.wallMs;
+  const nowMs = expiry.now.wallMs;
   const lineage = lineageOf(all.clusters, id);
   const first = all.backups.find(({ cluster }) => cluster === id);
   const isUndisputed =
     first !== undefined && nowMs - first.createdMs > 2 * intervalMs + disputeMarginMs;
   if (lineage.length > 1 && !isUndisputed) return [];
-  const expired = await expiredObjects(store, ofClusters(all, lineage), keep, now, lineage);
+  const expired = await expiredObjects(store, ofClusters(all, lineage), expiry, lineage);
   // A record links its cluster to the older ones, so it outlives their objects and its own.
   const oldestKept = lineage.findIndex((one) => one === id || contentOf(all, one).length > 0);
   const abandoned = all.clusters

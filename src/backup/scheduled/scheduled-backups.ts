@@ -1,13 +1,16 @@
 // Schedules backups on the leader, one at a time, and reports their status. The interval counts
 // from the newest backup in the store. A child process does the work.
+import { isDeepStrictEqual } from 'node:util';
 import type { Archiver } from '#backup/archive/archiver.ts';
 import type { BackupContext } from '#backup/backup-context.ts';
+import { keepsLess, type Policy } from '#backup/lineage/policy.ts';
 import type { ArchiveIdentity } from '#backup/lineage/records.ts';
 import { describeStore } from '#backup/store/backup-store.ts';
+import type { Retention } from '#backup/store/catalog.ts';
 import { credentialEnvironment } from '#backup/store/open-store.ts';
 import type { StoreWatch } from '#backup/watch/store-watch.ts';
 import { timeUntilDueMs } from '#base/io/clock.ts';
-import type { Backoff } from '#base/io/timers.ts';
+import { type Backoff, backoffMs } from '#base/io/timers.ts';
 import { startJob } from '#base/ipc/job.ts';
 import { type Sample, samplesOf } from '#base/telemetry/exposition.ts';
 import { processEnvironment } from '#config/process-environment.ts';
@@ -59,6 +62,10 @@ export class ScheduledBackups {
   #lastStored: StoredBackup | undefined;
   /** The time of the newest backup in the store; 0 if unknown. */
   #newestMs = 0;
+  /** That of the last run. */
+  #policy: Policy | undefined;
+  /** Consecutive runs that have left expired objects. */
+  #pruneFailures = 0;
 
   constructor(options: ScheduledBackupsOptions) {
     const { tasks, mayRun, archiver, watch, feed } = options;
@@ -80,6 +87,11 @@ export class ScheduledBackups {
       if (replaced) this.#task.runBy(0);
     });
     watch.on('repair', (newest) => this.#repair(newest));
+  }
+
+  /** The retention that applies. Before the first run, only the node's settings are known. */
+  get retention(): Retention {
+    return this.#policy?.keep ?? this.#options.task.keep;
   }
 
   /** Starts a backup, unless the newest has this entry. A failure is retried as usual. */
@@ -147,7 +159,7 @@ export class ScheduledBackups {
   }
 
   #take(signal: AbortSignal): Promise<BackupRun> {
-    const { identity, archiver, raft, feed } = this.#options;
+    const { identity, archiver, watch, raft, feed } = this.#options;
     const task = {
       ...this.#options.task,
       ...identity(),
@@ -156,6 +168,7 @@ export class ScheduledBackups {
       requiredIndex: this.#requiredIndex,
       insufficient: this.#insufficient,
       diverged: this.#diverged,
+      corrupt: watch.corrupt.map(({ name }) => name),
     };
     const store = this.#options.store();
     this.#storeDescription = describeStore(store);
@@ -186,10 +199,12 @@ export class ScheduledBackups {
   }
 
   /** Returns the delay until the next backup. */
-  #onSuccess({ pruneError, result }: BackupRun): number {
+  #onSuccess({ result, policy, pruneError, corrupt }: BackupRun): number {
     const { watch, alarms, log, clock, task } = this.#options;
     this.#newestMs = result.lastMs;
-    watch.inspectSoon();
+    this.#usePolicy(policy);
+    if (corrupt.length > 0) watch.setCorrupt([...watch.corrupt, ...corrupt]);
+    else watch.inspectSoon();
     let delayMs = task.intervalMs;
     if (result.kind === 'early') delayMs = timeUntilDueMs(result.lastMs, delayMs, clock.wallMs());
     else this.#successes[result.kind] += 1;
@@ -203,11 +218,40 @@ export class ScheduledBackups {
       const lastChanceMs = timeUntilDueMs(result.lastMs, task.intervalMaxMs ?? 0, clock.wallMs());
       delayMs = Math.min(delayMs, lastChanceMs);
     }
-    if (pruneError === '') alarms.clear('backup_failed');
-    else this.#task.report(`expired objects are not deleted: ${pruneError}`);
-    return pruneError === '' ? delayMs : Math.min(delayMs, retryMsMin);
+    this.#pruneFailures = pruneError === '' ? 0 : this.#pruneFailures + 1;
+    if (pruneError === '') {
+      alarms.clear('backup_failed');
+      return delayMs;
+    }
+    this.#task.report(`expired objects are not deleted: ${pruneError}`);
+    // Each attempt downloads a backup.
+    return Math.min(delayMs, backoffMs(storeRetry(task.intervalMs), this.#pruneFailures));
+  }
+
+  #usePolicy(policy: Policy): void {
+    const { watch, log, task } = this.#options;
+    const { keep, earlier } = policy;
+    const isNew = !isDeepStrictEqual(keep, this.#policy?.keep);
+    this.#policy = policy;
+    watch.keepForMs = keep.periodMs;
+    if (!isNew) return;
+    const retention = describeRetention(keep);
+    if (keepsLess(task.keep, keep)) {
+      log.info({ retention }, 'retention is inherited from the store, because it is not set here');
+    }
+    if (earlier !== undefined && keepsLess(keep, earlier)) {
+      log.warn(
+        { retention, earlier: describeRetention(earlier) },
+        'backup.auto.keepFor or keep is lower than the store has recorded, so older backups expire',
+      );
+    }
   }
 }
+
+const describeRetention = ({ periodMs, count }: Retention) => ({
+  keepFor: periodMs === undefined ? 'off' : `${periodMs / 1000}s`,
+  keep: count,
+});
 
 const formatTime = (ms: number): string | null => (ms === 0 ? null : new Date(ms).toISOString());
 

@@ -12,9 +12,12 @@ import {
   requireChecksum,
   verifyChunks,
 } from '#backup/fetch-backup.ts';
-import { forkedTimelines } from '#backup/forks/histories.ts';
-import { type ArchiveIdentity, updateRecords } from '#backup/lineage/records.ts';
-import { expiredInLineage } from '#backup/lineage/retention.ts';
+import {
+  type ConfiguredRetention,
+  type Policy,
+  policyOf,
+  retentionMarker,
+} from '#backup/lineage/policy.ts';
 import type { StartSqliteJob } from '#backup/sqlite/sqlite-job.ts';
 import type { DatabaseState } from '#backup/sqlite/sqlite-service.ts';
 import { type BackupStore, type UploadSource, writeObject } from '#backup/store/backup-store.ts';
@@ -24,31 +27,31 @@ import {
   elapsedMsAt,
   ofClusters,
   ofTimelines,
-  type Retention,
   readCatalog,
   withoutObjects,
 } from '#backup/store/catalog.ts';
+import { markerNameOf, writeMarker } from '#backup/store/markers.ts';
 import {
   formatBackupName,
   type Manifest,
   manifestFormat,
   manifestNameOf,
+  restoreFieldsDigest,
   shortClusterId,
   tryReadManifest,
 } from '#backup/store/object-names.ts';
-import { CodedError, describeFailure } from '#base/errors.ts';
+import { CodedError } from '#base/errors.ts';
 import { timeUntilDueMs } from '#base/io/clock.ts';
 import type { NodeEffects } from '#base/io/effects.ts';
 import { openUnlinked, readChunks } from '#base/io/large-file.ts';
 import { newBackupPath } from '#db/backup/backup-path.ts';
 import { prepareForUpload, spool, type UploadableBackup } from '#db/backup/compression.ts';
 import { generationsDirectory } from '#db/storage/database-files.ts';
+import { type PruneResult, type PruneTask, prune } from './prune.ts';
 
 /** The source and options of a backup. */
-export interface BackupTask extends ArchiveIdentity {
+export interface BackupTask extends PruneTask {
   readonly directory: string;
-  /** The timeline of the archive that this node is writing. */
-  readonly timeline: number;
   /** The node's applied index before this run. No earlier backup can have a later entry. */
   readonly appliedIndex: number;
   readonly node: string;
@@ -58,9 +61,7 @@ export interface BackupTask extends ArchiveIdentity {
   readonly readBack: boolean;
   /** The age public keys to encrypt to. Absent: no encryption. */
   readonly recipients?: readonly string[] | undefined;
-  readonly keep: Retention;
-  /** The next backup is due this long after the newest. */
-  readonly intervalMs: number;
+  readonly keep: ConfiguredRetention;
   /** Up to this long after the newest, it waits while a replay would be faster than a backup. */
   readonly intervalMaxMs?: number | undefined;
   /** If the newest backup has this name, another is taken although none is due. */
@@ -97,10 +98,9 @@ export type BackupResult =
       readonly databaseBytes: number;
     };
 
-export interface BackupRun {
+export interface BackupRun extends PruneResult {
   readonly result: BackupResult;
-  /** The error from removing expired objects, or empty. It does not fail the backup. */
-  readonly pruneError: string;
+  readonly policy: Policy;
 }
 
 interface BackupEffects extends NodeEffects {
@@ -129,6 +129,8 @@ class BackupTaker {
   readonly #effects: BackupEffects;
   readonly #onProgress: (progress: BackupProgress) => void;
   #createdMs = 0;
+  /** How many backups retention keeps at any age. */
+  #keptCount = 1;
   /** The monotonic time at which the copy began. */
   #startMs = 0;
 
@@ -152,25 +154,23 @@ class BackupTaker {
     const { timeline, appliedIndex } = this.#task;
     // They would count as the newest for good, and make the real ones expire.
     const forged = new Set(backupsBeyond(ofClusters(before, [id]).backups, timeline, appliedIndex));
+    const policy = await this.#recordPolicy(before, id);
+    this.#keptCount = policy.keep.count;
     const result = await this.#take(withoutObjects(before, forged), id);
     this.#reportPhase('pruning');
     const all = withoutObjects(await readCatalog(store), forged);
-    const { fork } = await updateRecords(store, all, this.#task);
-    const isForked =
-      fork !== '' ||
-      forkedTimelines(all, id).length > 0 ||
-      // The leader may not have marked this one yet.
-      all.runs.some((run) => run.cluster === id && run.timeline > timeline);
-    let pruneError = '';
-    try {
-      const clusterTimeMs = await this.#effects.clusterTimeMs();
-      const now = { wallMs: this.#effects.clock.wallMs(), clusterTimeMs };
-      const expired = isForked ? [] : await expiredInLineage(store, all, id, this.#task, now);
-      for (const name of expired) await store.remove(name);
-    } catch (error) {
-      pruneError = describeFailure(error);
-    }
-    return { result, pruneError };
+    const clusterTimeMs = await this.#effects.clusterTimeMs();
+    const now = { wallMs: this.#effects.clock.wallMs(), clusterTimeMs };
+    return { result, policy, ...(await prune(store, all, this.#task, policy, now)) };
+  }
+
+  async #recordPolicy(all: Catalog, id: string): Promise<Policy> {
+    const { record, keep } = this.#task;
+    const policy = policyOf(all, id, record?.predecessor?.cluster, keep);
+    const marker = retentionMarker(id, policy.keep);
+    const isRecorded = all.markers.map(markerNameOf).includes(markerNameOf(marker));
+    if (!isRecorded && !policy.isInDoubt) await writeMarker(this.#store, marker);
+    return policy;
   }
 
   async #take(all: Catalog, id: string): Promise<BackupResult> {
@@ -233,7 +233,8 @@ class BackupTaker {
   async #predecessorElapsedMs({ backups }: Catalog): Promise<number> {
     const id = this.#task.record?.predecessor?.cluster;
     const newest = backups.findLast(({ cluster }) => cluster === id);
-    return (newest && (await tryReadManifest(this.#store, newest.name)))?.elapsedMs ?? 0;
+    const manifest = newest && (await tryReadManifest(this.#store, newest.name));
+    return (manifest?.elapsedMs ?? 0) + (manifest?.idleMs ?? 0);
   }
 
   /** The result if no backup is needed. */
@@ -263,14 +264,14 @@ class BackupTaker {
   }
 
   async #maybeDefer(last: Manifest, lastMs: number): Promise<BackupResult | Due> {
-    const { intervalMs, intervalMaxMs = intervalMs, keep } = this.#task;
+    const { intervalMs, intervalMaxMs = intervalMs } = this.#task;
     const { replayMsAfter, clock } = this.#effects;
     const replayMs = intervalMaxMs > intervalMs ? await replayMsAfter(last.index) : undefined;
     if (replayMs === undefined) return { kind: 'due', sincePurge: 1 };
     const { tookMs = 0, sincePurge = 1 } = last;
     // `keep` holds the backups from before a purge until enough later ones have displaced them.
     const isDue =
-      sincePurge < keep.count ||
+      sincePurge < this.#keptCount ||
       replayMs >= tookMs ||
       timeUntilDueMs(lastMs, intervalMaxMs, clock.wallMs()) === 0;
     return isDue ? { kind: 'due', sincePurge: sincePurge + 1 } : { kind: 'deferred', lastMs };
@@ -355,7 +356,8 @@ class BackupTaker {
     try {
       if (this.#task.readBack) await this.#verify(this.#store.get(name), manifest, database);
       const tookMs = Math.round(this.#effects.clock.monotonicMs() - this.#startMs);
-      const text = `${JSON.stringify({ ...manifest, tookMs }, undefined, 2)}\n`;
+      const restoreFields = restoreFieldsDigest(manifest);
+      const text = `${JSON.stringify({ ...manifest, tookMs, restoreFields }, undefined, 2)}\n`;
       await writeObject(this.#store, manifestNameOf(name), Buffer.from(text));
     } catch (error) {
       await this.#store.remove(name).catch(() => undefined);

@@ -136,7 +136,8 @@ const startOf = (item: Backup | Segment): number =>
   'index' in item ? item.index : item.firstIndex - 1;
 const endOf = (item: Backup | Segment): number => ('index' in item ? item.index : item.lastIndex);
 
-const inLogOrder = (left: Backup | Segment, right: Backup | Segment): number =>
+/** Compares by cluster, timeline and index, and backups of one entry by their times. */
+export const inLogOrder = (left: Backup | Segment, right: Backup | Segment): number =>
   left.cluster.localeCompare(right.cluster) ||
   left.timeline - right.timeline ||
   startOf(left) - startOf(right) ||
@@ -216,25 +217,52 @@ export const elapsedMsAt = (manifest: Manifest, now: Now): number => {
 /** A backup that has no manifest after this long is considered abandoned. */
 export const unfinishedMsMax = 24 * 3_600_000;
 
+/** What decides which objects have expired. */
+export interface Expiry {
+  readonly keep: Retention;
+  readonly now: Now;
+  /** The names of the objects that are known to be corrupt. They replace nothing. */
+  readonly corrupt: readonly string[];
+  /** Asked before the objects that precede a backup expire. If not, an older backup is tried. */
+  readonly mayReplaceOlder: (base: Backup) => Promise<boolean>;
+}
+
 /**
  * The objects to delete, in deletion order.
  *
  * @param lineage the clusters in the catalog, oldest first, if there are several
- * @throws CodedError `store_failed`
+ * @throws CodedError `store_failed`; what `mayReplaceOlder` throws
  */
 export const expiredObjects = async (
   store: BackupStore,
-  { backups, segments, unfinished, lost }: Catalog,
-  { count, periodMs = Number.POSITIVE_INFINITY }: Retention,
-  now: Now,
+  catalog: Catalog,
+  { keep, now, corrupt, mayReplaceOlder }: Expiry,
   lineage: readonly string[] = [],
 ): Promise<readonly string[]> => {
-  const abandoned = unfinished.filter(({ createdMs }) => now.wallMs - createdMs > unfinishedMsMax);
-  const base = await lastBackupBefore(store, backups, periodMs, now);
-  if (base === undefined) return abandoned.map(({ name }) => name);
+  const abandoned = catalog.unfinished
+    .filter(({ createdMs }) => now.wallMs - createdMs > unfinishedMsMax)
+    .map(({ name }) => name);
+  let usable = catalog.backups.filter(({ name }) => !corrupt.includes(name));
+  for await (const base of backupsBefore(store, usable, keep.periodMs ?? Infinity, now)) {
+    const replaced = await replacedBy(store, catalog, base, usable.at(-keep.count), lineage);
+    if (replaced.length === 0) break;
+    if (await mayReplaceOlder(base)) return [...replaced, ...abandoned];
+    usable = usable.filter((backup) => backup !== base);
+  }
+  return abandoned;
+};
+
+/** @param oldestKept the oldest of the backups that are kept at any age; undefined if all are */
+const replacedBy = async (
+  store: BackupStore,
+  { backups, segments, lost }: Catalog,
+  base: Backup,
+  oldestKept: Backup | undefined,
+  lineage: readonly string[],
+): Promise<readonly string[]> => {
   const older = backups.slice(
     0,
-    Math.min(backups.indexOf(base), Math.max(0, backups.length - count)),
+    Math.min(backups.indexOf(base), oldestKept ? backups.indexOf(oldestKept) : 0),
   );
   const isBeforeBase = (item: Backup | Segment): boolean =>
     (lineage.indexOf(item.cluster) - lineage.indexOf(base.cluster) ||
@@ -253,28 +281,27 @@ export const expiredObjects = async (
   const olderLost = lost.filter(isBeforeBase);
   return [
     ...[...olderLost, ...older].flatMap(({ name }) => [manifestNameOf(name), name]),
-    ...[...olderSegments, ...abandoned].map(({ name }) => name),
+    ...olderSegments.map(({ name }) => name),
   ];
 };
 
 /**
- * The backup from which the beginning of the period is restored: the newest that is older by both
- * the wall clock and cluster time.
+ * The backups from which the beginning of the period can be restored, newest first: those that are
+ * older by both the wall clock and cluster time.
  */
-const lastBackupBefore = async (
+async function* backupsBefore(
   store: BackupStore,
   backups: readonly Backup[],
   periodMs: number,
   now: Now,
-): Promise<Backup | undefined> => {
+): AsyncGenerator<Backup> {
   const candidates = backups.filter(({ createdMs }) => now.wallMs - createdMs > periodMs);
   const newest = candidates.length === 0 ? undefined : backups.at(-1);
   const last = newest && (await tryReadManifest(store, newest.name));
-  if (last === undefined) return undefined;
+  if (last === undefined) return;
   const endMs = elapsedMsAt(last, now);
   for (const backup of candidates.reverse()) {
     const { elapsedMs = endMs, idleMs = 0 } = (await tryReadManifest(store, backup.name)) ?? {};
-    if (endMs - elapsedMs - idleMs > periodMs) return backup;
+    if (endMs - elapsedMs - idleMs > periodMs) yield backup;
   }
-  return undefined;
-};
+}

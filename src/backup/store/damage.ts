@@ -5,10 +5,17 @@
 import { checkSegment } from '#backup/archive/segments.ts';
 import { requireChecksum } from '#backup/fetch-backup.ts';
 import { requireWritable } from '#backup/sharing/try-store.ts';
+import { CodedError } from '#base/errors.ts';
 import type { StoreFindings } from '#cluster/peers/peer-calls.ts';
 import type { BackupStore } from './backup-store.ts';
 import { type Catalog, readCatalog } from './catalog.ts';
-import { type Backup, manifestNameOf, readManifest, type Segment } from './object-names.ts';
+import {
+  type Backup,
+  manifestNameOf,
+  readManifest,
+  restoreFieldsDigest,
+  type Segment,
+} from './object-names.ts';
 import { failureOf, isUnusableObject } from './store-error.ts';
 
 /** Something that the store should have and does not. */
@@ -86,11 +93,30 @@ export const findCorruption = (
   store: BackupStore,
   object: Backup | Segment,
 ): Promise<Damage | undefined> =>
-  findDamageBy(store, object, async () => {
-    if (!('index' in object)) return checkSegment(store, object);
-    const manifest = await readManifest(store, object.name);
-    return requireChecksum(store.get(object.name), manifest);
+  findDamageBy(store, object, () =>
+    'index' in object ? checkBackup(store, object) : checkSegment(store, object),
+  );
+
+/** As {@link findCorruption}, but a backup that was deleted meanwhile is missing. */
+export const verifyBackup = async (
+  store: BackupStore,
+  backup: Backup,
+): Promise<Damage | undefined> => {
+  let isIntact = false;
+  const damage = await findDamageBy(store, backup, async () => {
+    await checkBackup(store, backup);
+    isIntact = true;
   });
+  return isIntact ? undefined : (damage ?? missingBackup(backup));
+};
+
+const checkBackup = async (store: BackupStore, { name }: Backup): Promise<void> => {
+  const manifest = await readManifest(store, name);
+  const { restoreFields } = manifest;
+  if (restoreFields !== undefined && restoreFields !== restoreFieldsDigest(manifest))
+    throw new CodedError('backup_invalid', `the manifest of ${name} is corrupt`);
+  return requireChecksum(store.get(name), manifest);
+};
 
 /** As {@link findCorruption}, but downloads only the first byte, and the manifest of a backup. */
 export const findUnreadable = (

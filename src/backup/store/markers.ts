@@ -27,6 +27,12 @@ export type Marker = { readonly cluster: string } & (
       readonly kind: 'unarchived';
       readonly index: number;
     }
+  | {
+      /** The retention that the cluster applies. A period of 0 stands for `off`. */
+      readonly kind: 'retention';
+      readonly periodMs: number;
+      readonly count: number;
+    }
 );
 
 export const markerNameOf = (marker: Marker): string => {
@@ -40,6 +46,8 @@ export const markerNameOf = (marker: Marker): string => {
       return `${stem}-${marker.timeline}-${marker.parent}-${marker.index}`;
     case 'unarchived':
       return `${stem}-${marker.index}`;
+    case 'retention':
+      return `${stem}-${marker.periodMs}-${marker.count}`;
     default:
       return unreachable(marker);
   }
@@ -57,6 +65,7 @@ export const markerFrom = (name: string): Marker | undefined => {
     { kind: 'fork', cluster, earlier: first, later: second },
     { kind: 'branch', cluster, timeline: first, parent: second, index: third },
     { kind: 'unarchived', cluster, index: first },
+    { kind: 'retention', cluster, periodMs: first, count: second },
   ];
   return candidates.find((marker) => markerNameOf(marker) === name);
 };

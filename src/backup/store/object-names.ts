@@ -1,5 +1,6 @@
 // The names and manifests of the objects in a store (docs/internals/formats/backup.md). Neither is
 // encrypted, so a node can continue and prune its archive without a private key.
+import { createHash } from 'node:crypto';
 import * as Type from 'typebox';
 import { CodedError } from '#base/errors.ts';
 import { parseJsonFile } from '#base/json/schema.ts';
@@ -139,6 +140,8 @@ const manifestSchema = Type.Object({
   sha256: hexDigits(64),
   /** The age public keys that the object is encrypted to. Absent if it is not encrypted. */
   recipients: Type.Optional(Type.Immutable(Type.Array(Type.String()))),
+  /** See {@link restoreFieldsDigest}. New in 1.6. */
+  restoreFields: Type.Optional(hexDigits(64)),
 });
 
 /** What the manifests of all formats have. */
@@ -146,6 +149,13 @@ const anyManifestSchema = Type.Object({ format: count() });
 
 /** The origin and checksums of a backup. */
 export type Manifest = Readonly<Type.Static<typeof manifestSchema>>;
+
+/** Damage to these fields fails a restore, although the object still matches its checksum. */
+export const restoreFieldsDigest = (manifest: Manifest): string => {
+  const { content, databaseBytes, databaseSha256, recipients } = manifest;
+  const text = JSON.stringify([content, databaseBytes, databaseSha256, recipients]);
+  return createHash('sha256').update(text).digest('hex');
+};
 
 /** Downloads a manifest. @throws CodedError `store_failed`, `backup_invalid`, `format_too_new` */
 export const readManifest = async (store: BackupStore, name: string): Promise<Manifest> => {

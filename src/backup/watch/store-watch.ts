@@ -20,8 +20,7 @@ const inspectionMsMax = 120_000;
 
 export interface StoreWatchOptions extends BackupContext {
   readonly archiver: Archiver;
-  /** The period of retention. Undefined: forever. */
-  readonly keepForMs: number | undefined;
+  readonly keepForMs: StoreWatch['keepForMs'];
 }
 
 /**
@@ -31,17 +30,20 @@ export interface StoreWatchOptions extends BackupContext {
 export class StoreWatch extends EventEmitter<{ repair: [newest: string]; resolved: [] }> {
   /** Whether the last inspection saw a backup of this cluster, and its record. */
   isRecorded = false;
+  /** The period of retention, which may turn out to be inherited. Undefined: forever. */
+  keepForMs: number | undefined;
   readonly #options: StoreWatchOptions;
   readonly #task: LeaderTask;
   /** The backups of the last listing. */
   #backups: readonly Backup[] = [];
-  /** What a drill has found since the last inspection. */
+  /** What a drill or retention has found since the last inspection. */
   #corrupt: readonly Damage[] | undefined;
   #isForked = false;
 
   constructor(options: StoreWatchOptions) {
     super();
     this.#options = options;
+    this.keepForMs = options.keepForMs;
     this.#task = options.tasks.add({
       mayRun: options.mayRun,
       isReady: () => options.archiver.timeline !== undefined,
@@ -76,6 +78,11 @@ export class StoreWatch extends EventEmitter<{ repair: [newest: string]; resolve
     this.#task.runNow();
   }
 
+  /** The objects that are known to be corrupt. */
+  get corrupt(): readonly Damage[] {
+    return this.#knownDamage().filter(({ kind }) => kind === 'corrupt');
+  }
+
   /** Replaces the list of corrupt objects. */
   setCorrupt(corrupt: readonly Damage[]): void {
     this.#corrupt = corrupt;
@@ -89,7 +96,8 @@ export class StoreWatch extends EventEmitter<{ repair: [newest: string]; resolve
 
   /** Returns the delay until the next inspection. */
   async #inspect(): Promise<number> {
-    const { archiver, keepForMs, alarms, clock } = this.#options;
+    const { archiver, alarms, clock } = this.#options;
+    const { keepForMs } = this;
     const corrupt = this.#corrupt;
     const keptFromMs = keepForMs === undefined ? 0 : clock.wallMs() - keepForMs;
     const damage = this.#knownDamage();
@@ -114,7 +122,7 @@ export class StoreWatch extends EventEmitter<{ repair: [newest: string]; resolve
     if (hasOtherHistory) {
       alarms.raise(
         'archive_forked',
-        `the store holds another history of this cluster, as after a copy of a node has run. This cluster writes timeline ${archiver.timeline}: keep that one. stockade backups lists the others. Nothing expires, a restore needs --timeline, and a rebuild would be refused. ${discardHint}`,
+        `the store holds another history of this cluster. This cluster writes timeline ${archiver.timeline}, and stockade backups lists the others. Nothing expires, a restore needs --timeline, and a rebuild would be refused. If this cluster was started from a disk snapshot or an empty directory, it lacks the writes of the other timeline: restore that before you discard anything. Otherwise a copy of a node has run. ${discardHint}`,
       );
     } else if (fork !== '') alarms.raise('archive_forked', fork);
     else alarms.clear('archive_forked');

@@ -1,5 +1,5 @@
 // Asynchronous file operations: streams, small text files and fsync.
-import { createReadStream, rmdir } from 'node:fs';
+import { constants, createReadStream, rmdir } from 'node:fs';
 import { chmod, open, readdir, readFile, realpath, rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { Readable } from 'node:stream';
@@ -79,6 +79,12 @@ export const writePrivateText = async (path: string, text: string): Promise<void
 /** Appends to a file (`a`) or replaces its content (`w`), creating it with mode 0600 if needed. */
 export const writeContent = (path: string, content: string | Buffer, flag: 'a' | 'w') =>
   writeFile(path, content, { mode: privateMode, flag });
+
+/** Writes at the start of a file, which it creates if needed. A crash cannot empty the file. */
+export const overwriteFile = (path: string, content: Buffer): Promise<void> => {
+  const flag = constants.O_WRONLY | constants.O_CREAT | constants.O_NOFOLLOW;
+  return writeFile(path, content, { mode: privateMode, flag });
+};
 
 /** Reads a stream to its end, or up to the first chunk that takes it beyond `bytesMax`. */
 export const readBounded = async (

@@ -104,7 +104,7 @@ const table = {
   archive_forked: {
     severity: 'page',
     action:
-      'Two clusters, or a node and its copy, use one store. Stop one, and discard its objects.',
+      'Two clusters, or a node and its copy, use one store, or the cluster has started without writes that the store has. Save the history that you do not keep, and discard it.',
     guide: 'docs/guides/backups.md#resolving-a-fork',
   },
   rebuild_failed: {

@@ -95,7 +95,7 @@ export class Purge {
   }
 
   async #startBackup(): Promise<PurgeResult> {
-    const { backups, writes, config, effects } = this.#node;
+    const { backups, writes, effects } = this.#node;
     // Retention keeps the segment that has a backup's last entry, so that segment must not hold
     // sealed entries, which are all archived by now. A new session never merges the segments of
     // the previous one, and the barrier makes the backup end in the new session.
@@ -105,7 +105,7 @@ export class Purge {
     if (backups === undefined)
       return { index, remaining: ['any earlier backups: the leader has no store, and took none'] };
     backups.scheduled.backUpThrough(index);
-    const { keep, keepFor } = config.backup.auto;
+    const { count: keep, periodMs: keepFor } = backups.scheduled.retention;
     const end =
       keepFor === undefined
         ? 'for good, because backup.auto.keepFor is off'

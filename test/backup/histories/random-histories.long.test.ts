@@ -141,6 +141,55 @@ test('one writer never raises archive_forked, and its newest state can be restor
   await fc.assert(property, { numRuns });
 });
 
+test('a writer that returns from a disk snapshot without an archived write raises archive_forked', async () => {
+  const history = fc.tuple(steps(action, 8), steps(action, 8), fc.boolean(), fc.nat(12));
+  const property = fc.asyncProperty(history, async ([before, lost, recovers, unarchived]) => {
+    const { store, original } = await start(false);
+    await perform(original, before);
+    const snapshot = original.copy();
+    if (recovers) original.recover();
+    await perform(original, ['restart', ...lost, 'deliver', 'write', 'work', 'work', 'backUp']);
+    original.stop();
+    await snapshot.elect('restart');
+    for (let write = 0; write < unarchived; write++) snapshot.append('command');
+    await perform(snapshot, ['work', 'work']);
+    assert.ok(snapshot.alarms.includes('archive_forked'));
+    assert.equal(await restore(store, {}), undefined);
+    const newest = Math.max(...(await readCatalog(store)).backups.map(({ timeline }) => timeline));
+    const kept = await restore(store, { timeline: newest });
+    assert.equal(kept?.writes, writesIn(original.log).join());
+  });
+  await fc.assert(property, { numRuns: numRuns / 4 });
+});
+
+test('a restart after a gap, or after a recovery that loses writes, raises no alarm', async () => {
+  const history = fc.tuple(steps(action, 8), steps(action, 8), fc.constantFrom('gap', 'recovery'));
+  const property = fc.asyncProperty(history, async ([before, after, event]) => {
+    const { store, original } = await start(false);
+    await perform(original, [...before, 'deliver']);
+    const behind = original.copy();
+    await perform(original, ['write', 'work', 'write']);
+    original.stop();
+    const survivor = event === 'gap' ? original : behind;
+    if (event === 'gap') survivor.dropLog();
+    else survivor.recover();
+    for (const name of [
+      'restart',
+      ...after,
+      'deliver',
+      'write',
+      'work',
+      'work',
+      'backUp',
+    ] as const) {
+      await actions[name](survivor);
+      assert.ok(!survivor.alarms.includes('archive_forked'));
+    }
+    assert.equal((await restore(store, {}))?.writes, writesIn(survivor.log).join());
+  });
+  await fc.assert(property, { numRuns: numRuns / 4 });
+});
+
 test('one writer that keeps its log stays in its timeline', async () => {
   const ordinary = action.filter((name) => name !== 'compact' && name !== 'delayUpload');
   const property = fc.asyncProperty(steps(ordinary, 20), async (history) => {

@@ -1,6 +1,7 @@
 // A cluster as its store sees it: the real archiver, watch and segments, on a log that the test
 // fills. All run in this process, so that a history takes milliseconds. The wall clock stands
 // still, so no time can tell two writers apart.
+import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
 import { createArchiveService } from '#backup/archive/archive-service.ts';
 import { Archiver } from '#backup/archive/archiver.ts';
@@ -16,6 +17,7 @@ import { CodedError } from '#base/errors.ts';
 import { systemEffects } from '#base/io/effects.ts';
 import { Alarms } from '#base/telemetry/alarms.ts';
 import { createLogger } from '#base/telemetry/logger.ts';
+import { firstTermOf, recoveryTermAfter } from '#config/data-directory/epoch.ts';
 import { noBytes } from '#protocol/protobuf.ts';
 import { type Entry, type EntryKind, logIndex, term } from '#raft/types.ts';
 import { type LeaderTask, type LeaderTaskOptions, LeaderTasks } from '#replication/leader-tasks.ts';
@@ -117,6 +119,11 @@ export class SimulatedWriter {
     this.append('barrier');
   }
 
+  /** As `stockade recover`: the next election is in a new epoch. */
+  recover(): void {
+    this.#term = firstTermOf(recoveryTermAfter(term(this.#term)) ?? assert.fail());
+  }
+
   /** An upload that is on its way still arrives. */
   stop(): void {
     this.#leader?.tasks[Symbol.dispose]();
@@ -127,6 +134,11 @@ export class SimulatedWriter {
   /** Discards as much of the log as the archiver allows. */
   compact(): void {
     this.#firstIndex = Math.max(this.#firstIndex, (this.#leader?.archiver.heldIndex ?? 0) + 1);
+  }
+
+  /** Discards the log although it is not archived, which leaves a gap. */
+  dropLog(): void {
+    this.#firstIndex = this.log.length + 1;
   }
 
   /** The next segment reaches the store only with `deliver`. */

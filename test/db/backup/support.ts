@@ -1,6 +1,5 @@
 // Helpers for backup tests.
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
 import type Database from 'better-sqlite3';
 import type { WriterOptions } from '#db/writer/open-writer.ts';
 import type { Writer } from '#db/writer/writer.ts';
@@ -8,7 +7,7 @@ import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { noClusterRecord } from '#protocol/member.ts';
 import { inspectDatabase } from '#test/db/writer/counted-log.ts';
-import { executeJson, type TestStatement, writerIn } from '../support.ts';
+import { type CleanupScope, executeJson, type TestStatement, writerIn } from '../support.ts';
 
 /** A store id that no backup may hold. */
 export const secretStoreId = 'store-id-that-stays-here';
@@ -57,7 +56,7 @@ const allObjectKinds: readonly TestStatement[] = [
 
 /** A writer with every kind of object, unless given other statements, and member details. */
 export const writerWithEverything = (
-  t: TestContext,
+  t: CleanupScope,
   directory: string,
   options: Partial<WriterOptions> = {},
   statements = allObjectKinds,

@@ -40,7 +40,9 @@ const assertOriginalIsRestored = async (t: TestContext, program: string): Promis
   assert.equal(await insertAndRead('production', {}), copyIndex);
   await node.execute("INSERT INTO t VALUES('later')");
   await node.untilArchived();
-  assert.deepEqual((await restoreRows(t, storeFile)).rows, ['shared', 'production', 'later']);
+  assert.match((await restoreRows(t, storeFile)).stderr, /more than one history/);
+  const { rows } = await restoreRows(t, storeFile, '--timeline=2');
+  assert.deepEqual(rows, ['shared', 'production', 'later']);
   assert.deepEqual((await restoreRows(t, storeFile, '--timeline=1')).rows, ['shared', 'copy']);
 };
 

@@ -55,7 +55,7 @@ test('a rebuilt node accepts no write before its first backup, so it may die', a
   assert.match(refused.stderr, /AccessDenied/);
   assert.equal(existsSync(join(first.directory, 'data', 'raft')), false);
   server.fault = () => undefined;
-  const original = first.run();
+  const original = first.run('--backup.auto.keepFor=90d');
   await original.waitForOutput(serving);
   await first.sql("CREATE TABLE t AS SELECT 'red' || ' kite' AS a; ANALYZE");
   await original.stop();
@@ -75,6 +75,7 @@ test('a rebuilt node accepts no write before its first backup, so it may die', a
   await rebuilt.waitForOutput(serving);
   assert.match(await third.sql('SELECT a FROM t'), /red kite/);
   assert.match(await third.sql("SELECT tbl || '=' || stat FROM sqlite_stat1"), /t=1/);
+  await rebuilt.waitForOutput(/"keepFor":"7776000s".*retention is inherited/);
   await rebuilt.stop();
 
   // It has had no write of a client, and still recognizes its timeline.

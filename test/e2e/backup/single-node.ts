@@ -9,6 +9,8 @@ import { type Status, untilArchived } from './stores.ts';
 
 interface StartOptions {
   readonly storeFile?: string;
+  /** Of backups; an hour by default. */
+  readonly interval?: string;
   readonly program?: string;
   readonly environment?: Readonly<Record<string, string>>;
   /** From `copy`. It listens on the same addresses. */
@@ -31,12 +33,16 @@ export class SingleNode {
     return node;
   }
 
+  get directory(): string {
+    return this.#nodes.directoryOf(0);
+  }
+
   async start(options: StartOptions): Promise<RunningCommand> {
-    const { storeFile, directory = this.#nodes.directoryOf(0), flags = [] } = options;
+    const { storeFile, interval = '1h', directory = this.directory, flags = [] } = options;
     const backups =
       storeFile === undefined
         ? []
-        : ['--backup.auto.store', storeFile, '--backup.auto.interval=1h'];
+        : ['--backup.auto.store', storeFile, `--backup.auto.interval=${interval}`];
     const run = ['run', '--config', join(directory, 'node.yaml'), '--cluster.bootstrapExpect=1'];
     this.#running = new RunningCommand(
       [...run, ...this.#nodes.join([0]), ...backups, ...flags],

@@ -177,7 +177,7 @@ spec:
           labels: { severity: page, alarm: archive_forked }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Run `stockade status` in that pod to see the message. Two clusters, or a node and its copy, use one store. Stop one, and discard its objects. See docs/guides/backups.md#resolving-a-fork"
+            action: "Run `stockade status` in that pod to see the message. Two clusters, or a node and its copy, use one store, or the cluster has started without writes that the store has. Save the history that you do not keep, and discard it. See docs/guides/backups.md#resolving-a-fork"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="rebuild_failed", {{ $cluster }}} == 1
           labels: { severity: page, alarm: rebuild_failed }

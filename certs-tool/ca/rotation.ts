@@ -4,9 +4,9 @@
 import { dirname, join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { CodedError } from '#base/errors.ts';
-import { publicFileMode, systemFiles } from '#base/io/file-system.ts';
+import { followLink, publicFileMode, systemFiles } from '#base/io/file-system.ts';
 import { replaceFiles } from '#base/io/write-file-atomically.ts';
-import { exists, readText } from '#certs-tool/files.ts';
+import { exists, keyPathOf, readText } from '#certs-tool/files.ts';
 import { holderOf } from '#certs-tool/pki/holder.ts';
 import { parseCertificate } from '#certs-tool/pki/parse.ts';
 import type { Report, Survey } from '#cluster/renewal/renewal-messages.ts';
@@ -192,10 +192,13 @@ const requireUsersRenewed = (authority: AuthorityDirectory, generation: number):
   );
 };
 
-/** `init` and `up` leave the administrator's certificate beside the authority directory. */
+/**
+ * `init` and `up` leave the administrator's certificate beside the authority directory. It gets a
+ * new key, because the old one may be stolen and denied, which this directory does not record.
+ */
 const renewAdministrator = (authority: AuthorityDirectory): void => {
   const path = join(dirname(authority.path), 'admin.crt');
-  if (!exists(path)) return;
+  if (!exists(path) || !exists(keyPathOf(path))) return;
   const current = parseCertificate(readText(path));
   const holder = holderOf(current);
   const serial = current.serialNumber.toLowerCase();
@@ -204,6 +207,13 @@ const renewAdministrator = (authority: AuthorityDirectory): void => {
     current.validToDate.getTime() > Date.now() &&
     !authority.revoked.read().some((record) => record.serial === serial);
   if (holder?.kind !== 'user' || !isRenewable) return;
-  const content = Buffer.from(authority.issue(holder, current.publicKey, { hosts: [] }));
-  replaceFiles([{ path, content, mode: publicFileMode }], systemFiles);
+  const { certificate, key } = authority.issueWithKey(holder, { hosts: [] });
+  // The key goes first: after a crash in between, the old certificate is renewed again.
+  replaceFiles(
+    [
+      { path: followLink(keyPathOf(path)), content: Buffer.from(key) },
+      { path, content: Buffer.from(certificate), mode: publicFileMode },
+    ],
+    systemFiles,
+  );
 };

@@ -122,10 +122,10 @@ const findIssued = (selector: string, issued: readonly IssuedRecord[]): readonly
   return issued.filter((one) => one.holder === holder && Date.parse(one.notAfter) > Date.now());
 };
 
-const blockingAdvice = ({ holder, serial }: IssuedRecord): readonly string[] => {
+const blockingAdvice = ({ holder }: IssuedRecord): readonly string[] => {
   const [kind, name] = holder.split(':');
   if (kind === 'https') return [];
-  const target = kind === 'node' ? name : `--serial ${serial}`;
+  const target = kind === 'node' ? name : `--user ${name}`;
   return [`this does not block access; in a running cluster, run \`stockade deny ${target}\``];
 };
 

@@ -150,6 +150,7 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
   const services = createServices(options, data, readAudit);
   const forwarded = new ForwardedRequests({
     auth,
+    denied: options.certificates?.denied,
     data,
     memory: services.memory,
     bodyBytesMax: options.bodyBytesMax,
@@ -171,7 +172,10 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
       return connections.closeRevoked(reload);
     },
     isQuiet: () => services.memory.requestBytes + services.queue.bytes < quietBytesMax,
-    sweepCertificates: (all = false) => certificates?.sweep(all),
+    sweepCertificates: (all = false) => {
+      certificates?.sweep(all);
+      running.check();
+    },
     notReadyReason: () => notReadyReason(services),
     queries: () => running.list(),
     kill: (id) => {

@@ -2,10 +2,10 @@
 // its CA and the deny list are checked on every request.
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
-import type { CertificateId } from '#security/tls/deny-list.ts';
+import type { IssuedCertificate } from '#security/tls/deny-list.ts';
 import type { ConnectionTable } from './connections/connection-table.ts';
 
-interface ValidCertificate extends CertificateId {
+interface ValidCertificate extends IssuedCertificate {
   /** End of validity, milliseconds since 1970. */
   readonly notAfterMs: number;
 }
@@ -19,8 +19,8 @@ export type ClientIdentity =
 
 export interface ClientCertificateOptions {
   readonly identify: (socket: TLSSocket) => ClientIdentity;
-  /** Whether the certificate is on the cluster's deny list. */
-  readonly denied?: (identity: { readonly serial: string; readonly issuer: string }) => boolean;
+  /** Whether the cluster's deny list covers a certificate, which may name a user. */
+  readonly denied?: (certificate: IssuedCertificate, user?: string) => boolean;
   /** Called for each request or connection that is refused because of its certificate. */
   readonly onRefused?: () => void;
   /** The wall clock, in milliseconds since 1970, for expiry. */
@@ -68,7 +68,9 @@ export class ClientCertificates {
       return { kind: 'refused', reason: 'its CA has changed' };
     if (this.#options.wallMs() >= identity.notAfterMs)
       return { kind: 'refused', reason: 'expired' };
-    if (this.#options.denied?.(identity) === true) return { kind: 'refused', reason: 'denied' };
+    const user = identity.kind === 'user' ? identity.name : undefined;
+    if (this.#options.denied?.(identity, user) === true)
+      return { kind: 'refused', reason: 'denied' };
     return identity;
   }
 

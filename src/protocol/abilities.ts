@@ -17,6 +17,8 @@ export const abilities = [
   'witnesses',
   // Since 1.6: writes with a mark.
   'repeatable-writes',
+  // Since 1.6: `user:NAME` in the deny list, and the call `deniedDigest`.
+  'user-denials',
 ] as const;
 
 export type Ability = (typeof abilities)[number];

@@ -1,6 +1,7 @@
 // What the CLI and a local node exchange over the admin socket. Only the owner of the data
 // directory can connect, so there is no further authentication.
 
+import type { UserField } from '#base/identity/certificate-uri.ts';
 import type { Ability } from './abilities.ts';
 import type { DeniedRecord, MemberRecord } from './member.ts';
 
@@ -120,6 +121,23 @@ export interface AdminDeny {
   readonly reason: string;
 }
 
+export interface DenyContext {
+  readonly denied: readonly DeniedRecord[];
+  /** The users in force, as the text of an auth file. */
+  readonly users: string;
+  /** The node's `http.certificateUser`. */
+  readonly certificateUser: UserField | undefined;
+}
+
+/** The committed deny list, and the members that may not enforce it. */
+export interface DenialsInForce {
+  readonly denied: readonly DeniedRecord[];
+  /** They run a release that ignores the entries of users, and confirms no others. */
+  readonly outdated: readonly string[];
+  /** The other members that have not confirmed the list. */
+  readonly unconfirmed: readonly string[];
+}
+
 /** A joining node whose certificate the operator issued offline. */
 export interface AdminOfflineJoin extends Omit<MemberRecord, 'keyPin'> {
   /** PEM. */
@@ -146,4 +164,9 @@ export interface UsersChange {
 export interface UsersChanged {
   /** Members that have not confirmed that they enforce the change. */
   readonly unconfirmed: readonly string[];
+  /** Present if users were removed, whose certificates should now be denied. Since 1.6. */
+  readonly removal?: DenialsInForce & {
+    readonly removed: readonly string[];
+    readonly deniedBefore: readonly DeniedRecord[];
+  };
 }

@@ -18,7 +18,7 @@ import {
 export const grantsMax = 64;
 /** Above this limit, `withoutMember` drops the oldest tombstones. */
 export const tombstonesMax = 256;
-/** Denials are never dropped, so further ones are rejected. */
+/** An operator's denials are never dropped, so further ones are rejected. */
 export const deniedMax = 512;
 
 const checkNames = (items: readonly { readonly name: string }[], what: string, max: number) => {
@@ -27,7 +27,7 @@ const checkNames = (items: readonly { readonly name: string }[], what: string, m
     throw malformedMessage(`one of the ${what} has no name`);
 };
 
-/** A denial has either a node name or a serial number, never both. */
+/** A denial has either a name or a serial number, never both. */
 const checkDenied = (denied: readonly DeniedRecord[]): void => {
   if (denied.length > deniedMax) throw tooMany('denials', deniedMax);
   if (denied.some(({ name, serial }) => (name === '') === (serial === ''))) {

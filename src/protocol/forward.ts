@@ -115,6 +115,12 @@ export const batonTokenLengthMax = 36;
  */
 export const callerTextLengthMax = 256;
 
+/** Who issued a client certificate, and when. The fields are those of `IssuedCertificate`. */
+export interface Issuance {
+  readonly issuer: string;
+  readonly issuedMs: number;
+}
+
 /** A request on behalf of a user that the follower has authenticated. */
 export interface ForwardRequest extends Sql, SqlOverrides {
   readonly kind: ForwardKind;
@@ -123,6 +129,8 @@ export interface ForwardRequest extends Sql, SqlOverrides {
   readonly tokenId: string;
   /** Of the client certificate with which the user logged in. */
   readonly serial?: string | undefined;
+  /** Of the same certificate. Nodes before 1.6 omit it. */
+  readonly issuance?: Issuance | undefined;
   readonly requestId: string;
   readonly clientAddress: string;
   readonly level: Level;
@@ -235,14 +243,21 @@ export function* decodeForwardRequest(
   limits = statementLimits,
 ): Sliced<ForwardRequest> {
   const message = yield* decodeMessage(input, limits);
-  const { format, claim, ...fields } = message;
+  const { format, claim, issuance, ...fields } = message;
   checkFormat('forwarded request', format);
   const kind = kindFrom(fields.kind);
   const level = levels[fields.level - 1];
   if (kind === undefined) throw malformedMessage(`a forwarded request of kind ${fields.kind}`);
   if (level === undefined) throw malformedMessage(`a forwarded request of level ${fields.level}`);
   const sql = yield* statementTableSliced(fields.statements);
-  const request = { ...fields, ...sql, kind, level, ...(claim && { claim }) };
+  const request = {
+    ...fields,
+    ...sql,
+    kind,
+    level,
+    ...(claim && { claim }),
+    ...(issuance && { issuance }),
+  };
   checkRequest(request);
   return request;
 }

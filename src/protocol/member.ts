@@ -35,21 +35,41 @@ export interface TombstoneRecord {
   readonly keyPin: string;
 }
 
-/** A deny-list entry for a node or a certificate. It never expires and needs no CA key. */
+/** A deny-list entry for a node, a user or a certificate. It never expires and needs no CA key. */
 export interface DeniedRecord {
-  /** Denies all certificates of this node. Empty if `serial` is set. */
+  /**
+   * Denies all certificates of this node or, as `user:NAME`, those of a user that were issued up to
+   * `deniedMs`. Empty if `serial` is set.
+   */
   readonly name: string;
-  /** Upper-case hexadecimal without leading zeros; empty when a node is denied. */
+  /** Upper-case hexadecimal without leading zeros; empty if `name` is set. */
   readonly serial: string;
-  /** Key identifier of the authority that signed the certificate, lower-case; empty: any. */
+  /**
+   * Key identifier of the authority that signed the certificate, lower-case; empty: any. For a user
+   * it is empty or {@link removalMark}.
+   */
   readonly issuer: string;
-  /** When it was added, in milliseconds since 1970 by the leader's clock. */
+  /** When it was added, in milliseconds since 1970 by the foremost clock of the voters. */
   readonly deniedMs: number;
   /** The key pin of the member that held the certificate, if known. */
   readonly keyPin?: string;
   /** Shown in the list and sent to the denied node. */
   readonly reason: string;
 }
+
+const userPrefix = 'user:';
+
+/** The `name` of a user's deny-list entry. No node can have such a name. */
+export const userDenialName = (user: string): string => userPrefix + user;
+
+export const isUserDenial = ({ name }: Pick<DeniedRecord, 'name'>): boolean =>
+  name.startsWith(userPrefix);
+
+/**
+ * The `issuer` of an entry that the removal of a user has added. A leader that runs 1.5 would drop
+ * a field of its own.
+ */
+export const removalMark = 'removal';
 
 /** An entry in a backup store. */
 export interface ArchivePosition {

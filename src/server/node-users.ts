@@ -2,7 +2,8 @@
 //
 // A node follows its auth file until the cluster record holds users. From then on it follows the
 // committed record and keeps the file as a copy. The record is part of the log and of every
-// snapshot, so returning and joining nodes need no further mechanism.
+// snapshot, so returning and joining nodes need no further mechanism. A copy that was edited is
+// never overwritten: it stays, with an alarm, until it is applied, reverted or deleted.
 
 import { join } from 'node:path';
 import { CodedError } from '#base/errors.ts';
@@ -13,7 +14,7 @@ import { type AtomicWrite, writeFileAtomically } from '#base/io/write-file-atomi
 import type { Logger } from '#base/telemetry/logger.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { readPrivateText } from '#config/data-directory/node-files.ts';
+import { readPrivateText, readPublicText } from '#config/data-directory/node-files.ts';
 import { replicatedUsersMarker, type UsersChange, type UsersChanged } from '#protocol/admin-rpc.ts';
 import type { AuditEvent } from '#security/audit/audit-event.ts';
 import type { AuditLog } from '#security/audit/audit-log.ts';
@@ -21,6 +22,7 @@ import {
   type AuthFileRules,
   endsWork,
   parseAuthFile,
+  removedUsers,
   restrictAnonymous,
   usersDigest,
 } from '#security/auth/auth-file.ts';
@@ -67,7 +69,7 @@ export interface NodeUsersOptions {
 export class NodeUsers {
   readonly #options: NodeUsersOptions;
   readonly #file: AuthFileWatcher;
-  /** Holds the digest that the auth file had after the last attempt to update it. */
+  /** Holds the digest that the auth file had when it was last known not to be edited. */
   readonly #markerPath: string;
   #apiServers: ApiServers | undefined;
   /** The committed users. Undefined while this node follows its file. */
@@ -79,7 +81,7 @@ export class NodeUsers {
 
   /** @throws CodedError `config_invalid`, `file_permissions`, `auth_file_invalid` */
   constructor(options: NodeUsersOptions) {
-    const { config, effects, log, node } = options;
+    const { config, log, node } = options;
     this.#options = options;
     this.#markerPath = join(config.node.data, replicatedUsersMarker);
     this.#file = new AuthFileWatcher({
@@ -87,11 +89,14 @@ export class NodeUsers {
       files: node.outsideFiles.auth,
       read: () => readPrivateText(config.auth.file, node.outsideFiles.auth),
       apply: (text) => this.#applyFile(text),
-      onReloaded: (reason, reply, requestId) => this.#record(reason, reply, requestId),
+      onReloaded: (reason, reply, requestId) => {
+        this.#record(reason, reply, requestId);
+        if (this.#replicated !== undefined) void this.#updateFile();
+      },
       log,
     });
     if (config.auth.source === 'cluster') this.#replicated = node.members.committed.users;
-    else if (this.#readMarker() !== undefined) effects.files.remove(this.#markerPath);
+    else if (this.#readMarker() !== undefined) this.#leaveReplicatedUsers();
     this.#digest = usersDigest(this.#replicated ?? this.#file.text);
   }
 
@@ -152,6 +157,7 @@ export class NodeUsers {
       text,
       ...(basedOn !== undefined && { basedOn }),
       fileDigest: usersDigest(this.#file.text),
+      ...(this.#replicated === undefined && { removedFromFile: removedUsers(this.text, text) }),
     });
     let unconfirmed: string[] = [];
     const isEnforced = async (): Promise<boolean> => {
@@ -203,20 +209,23 @@ export class NodeUsers {
   }
 
   async #applyFile(text: string): Promise<UsersReply> {
-    const { node, config, rules } = this.#options;
+    const { rules } = this.#options;
     parseAuthFile(text, rules);
     if (this.#replicated === undefined) {
       const reply = await this.#send(text);
       if (reply.kind === 'reloaded') this.#digest = usersDigest(text);
       return reply;
     }
-    if (!this.#isEdited(text)) {
-      node.alarms.clear('auth_file_ignored');
-      return this.#send(this.text);
-    }
-    const message = `users are replicated, so edits of the auth file take effect only with: stockade user apply ${config.auth.file}`;
+    if (!this.#isEdited(text)) return this.#send(this.text);
+    throw new CodedError('auth_file_invalid', this.#raiseIgnored());
+  }
+
+  /** Raises the alarm of an edited file, and returns its message. */
+  #raiseIgnored(): string {
+    const { node, config } = this.#options;
+    const message = `users are replicated, so edits of the auth file take effect only with: stockade user apply ${config.auth.file}. To discard them, delete the file`;
     node.alarms.raise('auth_file_ignored', message);
-    throw new CodedError('auth_file_invalid', message);
+    return message;
   }
 
   async #send(text: string): Promise<UsersReply> {
@@ -224,23 +233,60 @@ export class NodeUsers {
     return reply ?? { kind: 'kept', code: 'not_ready', message: 'the node is starting' };
   }
 
-  /** A read-only file that this node could not update does not count as edited. */
+  /** A copy that is merely outdated, for example because it is read-only, is not edited. */
   #isEdited(fileText: string): boolean {
-    const digest = usersDigest(fileText);
-    return digest !== usersDigest(this.text) && digest !== (this.#readMarker() ?? digest);
+    const digest = tryDigest(fileText);
+    return digest !== usersDigest(this.text) && digest !== this.#uneditedDigest;
+  }
+
+  /** Until the first update, that is the digest of the file which this node followed. */
+  get #uneditedDigest(): string {
+    return this.#readMarker() ?? usersDigest(this.#file.text);
   }
 
   /** Keeps the auth file current, so that editing and applying it restores nothing revoked. */
   readonly #updateFile = singleFlight(async (): Promise<void> => {
     const { config, node, effects } = this.#options;
+    const files = node.outsideFiles.auth;
+    // The last poll may have missed an edit.
+    await files.load();
     const { text } = this;
-    const isWritten = await this.#tryWrite(config.auth.file, text, (file) =>
-      node.outsideFiles.auth.write(file),
-    );
-    const digest = usersDigest(isWritten ? text : this.#file.text);
+    const found = this.#readFile();
+    let digest = this.#uneditedDigest;
+    if (found !== undefined && this.#isEdited(found)) this.#raiseIgnored();
+    else {
+      const isCurrent =
+        (found !== undefined && usersDigest(found) === usersDigest(text)) ||
+        (await this.#tryWrite(config.auth.file, text, (file) => files.write(file)));
+      if (isCurrent) digest = usersDigest(text);
+      node.alarms.clear('auth_file_ignored');
+    }
+    if (digest === this.#readMarker()) return;
     await this.#tryWrite(this.#markerPath, digest, (file) => writeFileAtomically(file, effects));
-    node.alarms.clear('auth_file_ignored');
   });
+
+  /** The auth file, whatever its mode. Undefined if it is missing, and empty if unreadable. */
+  #readFile(): string | undefined {
+    const path = this.#options.config.auth.file;
+    const files = this.#options.node.outsideFiles.auth;
+    try {
+      return files.status(path) && readPublicText(path, files);
+    } catch {
+      return '';
+    }
+  }
+
+  /** With `auth.source: file`, the copy is in force again. An edited one has missed changes. */
+  #leaveReplicatedUsers(): void {
+    const { config, effects, log, node } = this.#options;
+    const { users } = node.members.committed;
+    if (users !== undefined && usersDigest(users) !== this.#readMarker()) {
+      const message =
+        'the auth file lacks changes of the replicated users, and may have credentials that were revoked';
+      log.warn({ path: config.auth.file }, message);
+    }
+    effects.files.remove(this.#markerPath);
+  }
 
   async #tryWrite(
     path: string,
@@ -309,6 +355,16 @@ export class NodeUsers {
     };
   }
 }
+
+/** Undefined for an invalid file. */
+const tryDigest = (text: string): string | undefined => {
+  try {
+    return usersDigest(text);
+  } catch (error) {
+    if (error instanceof CodedError) return undefined;
+    throw error;
+  }
+};
 
 /** Limits the names listed per kind of change, since a file can have thousands of users. */
 const namesMax = 100;

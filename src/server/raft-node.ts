@@ -223,6 +223,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     leadership,
     transport,
     calls,
+    followers,
     material,
     clock,
     log,

@@ -3,7 +3,6 @@
 // hashing run in other threads and processes.
 
 import { join } from 'node:path';
-import { isDeepStrictEqual } from 'node:util';
 import { tryRefresh } from '#base/configured-files/file-group.ts';
 import { removeTemporaryDirectories } from '#base/confinement/launch.ts';
 import { missingProtectionsHint } from '#base/confinement/protections.ts';
@@ -39,7 +38,6 @@ import { openPeerMaterial } from '#config/data-directory/tls-material.ts';
 import { acquireDataLock } from '#db/storage/data-lock.ts';
 import { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import { decodeForwardHeader, holderOf } from '#protocol/forward.ts';
-import type { ClusterRecord } from '#protocol/member.ts';
 import { refuseNewerLog } from '#replication/raft-log/recover-log.ts';
 import { AuditLog, auditDeadlineMs } from '#security/audit/audit-log.ts';
 import { authFileRulesOf, parseAuthFile } from '#security/auth/auth-file.ts';
@@ -64,6 +62,7 @@ import { ForwardedBegins } from './api/forwarded-begins.ts';
 import { collectOverview, serveOverview } from './cluster-overview.ts';
 import { serveStatistics } from './cluster-statistics.ts';
 import { confineChildren } from './confine-children.ts';
+import { NodeDenials } from './node-denials.ts';
 import { NodeUsers } from './node-users.ts';
 import { openCertificates } from './open-certificates.ts';
 import { type OutsideFiles, openOutsideFiles } from './outside-files.ts';
@@ -228,15 +227,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
 
   // Keep them informed. They get the users and the deny list before they learn that it is ready.
   users.attach(apiServers);
-  let loggedDenied = members.committed.denied;
-  const pushDenied = ({ denied }: ClusterRecord): void => {
-    if (!isDeepStrictEqual(denied, loggedDenied))
-      log.info({ audit: 'deny-list', denied: denied.length }, 'the deny list changed');
-    loggedDenied = denied;
-    apiServers.broadcast((server) => server.setDenied(denied));
-  };
-  members.on('commit', pushDenied);
-  pushDenied(members.committed);
+  const denials = new NodeDenials({ node, apiServers, log });
   state.on('view', (view) => apiServers.push(view));
   state.publish();
   serveStatistics(node, apiServers);
@@ -278,6 +269,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
     material,
     runAudited,
     users,
+    denials,
     renewal: certificates.renewal,
     log,
   });

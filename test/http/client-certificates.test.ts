@@ -12,6 +12,8 @@ import { type TestContext, test } from 'node:test';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
 import type { UserField } from '#base/identity/certificate-uri.ts';
 import { userNameFrom } from '#base/identity/names.ts';
+import type { ClientCertificateOptions } from '#http/client-certificates.ts';
+import { certificateIdOf, DeniedClients } from '#security/tls/deny-list.ts';
 import { identifyUser } from '#security/tls/peer-identity.ts';
 import { httpsServerOptions } from '#security/tls/tls-options.ts';
 import { eventually } from '#test/e2e/support/cluster.ts';
@@ -45,7 +47,7 @@ const identityOf = (name: string, authority = testAuthority): Identity => {
 const setUp = (
   context: TestContext,
   wallMs = () => Date.now(),
-  denied = (): boolean => false,
+  denied: ClientCertificateOptions['denied'] = () => false,
 ): Promise<TestApiServer> => {
   const { cert, key, ca } = testCertificate();
   return openTestApiServer(context, {
@@ -77,6 +79,31 @@ test('AUD-11 a forwarded write records the serial of its certificate', async (co
     commands[0]?.credentialId?.toUpperCase(),
     new X509Certificate(identity.cert).serialNumber,
   );
+});
+
+test('REV-05 the leader refuses a denied certificate that a lagging follower still accepts', async (context) => {
+  let denied = new DeniedClients([]);
+  const follower = await setUp(context);
+  const leader = await setUp(context, undefined, (certificate, user) =>
+    denied.has(certificate, user),
+  );
+  follower.backend.viewOverrides = { role: 'follower' };
+  follower.backend.leaderApiServer = leader.apiServer.serveForwarded;
+  const identity = identityOf('only-execute');
+  const body = '["CREATE TABLE IF NOT EXISTS t(a)"]';
+  const entry = { name: '', serial: '', issuer: '', deniedMs: Date.now(), reason: '' };
+  const id = certificateIdOf(new X509Certificate(identity.cert));
+  for (const [fields, status] of [
+    [{ name: 'user:only-execute' }, 403],
+    [{ name: 'user:only-execute', deniedMs: Date.now() - 200_000 }, 200],
+    [{ name: 'user:admin' }, 200],
+    [id, 403],
+    [{ ...id, issuer: '00' }, 200],
+  ] as const) {
+    denied = new DeniedClients([{ ...entry, ...fields }]);
+    const response = await follower.send('POST', '/db/execute', { identity, body });
+    assert.equal(response.status, status, JSON.stringify(fields));
+  }
 });
 
 test('a certificate of an unlisted user is refused', async (context) => {

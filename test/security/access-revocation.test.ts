@@ -149,6 +149,7 @@ test('AZ-08 a pipeline ends when its client certificate expires', async (context
   const identity = {
     kind: 'user',
     name: 'admin',
+    issuedMs: 0,
     notAfterMs: 1,
     serial: '01',
     issuer: '',

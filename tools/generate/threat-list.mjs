@@ -170,8 +170,17 @@ export const threats = [
     "the leader's certificate is stolen",
     'leadership is transferred and writes continue',
   ),
+  t(
+    'REV-05',
+    "a stolen certificate was renewed, or its user's name is reused",
+    'denying or removing a user refuses all its earlier certificates, and commands name what still works',
+  ),
   t('REV-07', 'a list is about to expire', 'the deny-list never expires'),
-  t('REV-08', 'a list has expired', 'the deny-list never expires and forgets nothing'),
+  t(
+    'REV-08',
+    'a list has expired',
+    "the deny-list never expires, and drops only a removed user's entry, with a warning",
+  ),
   t(
     'EXP-01',
     'a certificate expires while it is connected',

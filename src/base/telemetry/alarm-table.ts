@@ -250,7 +250,7 @@ const table = {
   },
   auth_file_ignored: {
     severity: 'ticket',
-    action: 'Apply the auth file, or replace it with the users of the cluster.',
+    action: 'Apply the edited auth file, or delete it to discard the edit.',
     guide: 'docs/guides/users.md#replicated-users',
   },
 } as const satisfies Record<string, AlarmKind>;

@@ -1,79 +1,163 @@
-// `stockade deny`: blocks a node or a certificate immediately. The local node takes over leadership
-// if necessary. No CA key is needed.
+// `stockade deny`: blocks a node, a certificate or all certificates of a user at once. The local
+// node takes over leadership if necessary. No CA key is needed.
 
 import { X509Certificate } from 'node:crypto';
 import { resolve } from 'node:path';
 import { InvalidArgumentError } from '@commander-js/extra-typings';
 import { CodedError } from '#base/errors.ts';
-import type { ClusterId } from '#base/identity/names.ts';
+import { type ClusterId, clusterIdFrom, isUserName } from '#base/identity/names.ts';
 import { systemFiles } from '#base/io/file-system.ts';
 import { parseNodeName } from '#cli/options.ts';
-import { dataDirectoryOf, findTarget, targetCommand } from '#cli/target.ts';
-import { readDirectoryIdentity, readPublicText } from '#config/data-directory/node-files.ts';
-import type { AdminDeny } from '#protocol/admin-rpc.ts';
-import type { DeniedRecord } from '#protocol/member.ts';
+import { targetCommand, withTargetNode } from '#cli/target.ts';
+import { readPublicText } from '#config/data-directory/node-files.ts';
+import { closestName } from '#config/spelling.ts';
+import type { AdminDeny, DenialsInForce, DenyContext } from '#protocol/admin-rpc.ts';
+import { type DeniedRecord, isUserDenial, removalMark, userDenialName } from '#protocol/member.ts';
+import type { UserEntry } from '#security/auth/auth-file-schema.ts';
 import { certificateIdentityOf, keyPinOf, purpose } from '#security/tls/certificate.ts';
 import { canonicalSerial, certificateIdOf } from '#security/tls/deny-list.ts';
-import { withLocalNode } from './admin-client.ts';
+import { userIdentityOf } from '#security/tls/peer-identity.ts';
+import type { AdminClient } from './admin-client.ts';
+import {
+  describeCutoffs,
+  describeOtherCredentials,
+  describeUnconfirmed,
+  formatCutoff,
+  printNotes,
+} from './revocation-report.ts';
 
 /** Kept small, because every later configuration entry repeats the reason. */
 const reasonBytesMax = 200;
 
 type DenyTarget = AdminDeny['deny'][number];
 
-const nodeTarget = (argument: string): DenyTarget => ({
-  name: parseNodeName(argument),
-  serial: '',
-  issuer: '',
-});
+/** What to deny, and what that leaves to its holder. */
+interface Subject {
+  readonly target: DenyTarget;
+  readonly notes: readonly string[];
+}
 
-const serialTarget = (text: string): DenyTarget => {
+/** What the local node knows. */
+interface Context extends Omit<DenyContext, 'users'> {
+  readonly cluster: ClusterId;
+  readonly users: readonly UserEntry[];
+  /** It runs a release before 1.6, and has told only `cluster`. */
+  readonly isOutdated: boolean;
+}
+
+const readContext = async (node: AdminClient['node']): Promise<Context> => {
+  const { name, cluster, members } = await node.status();
+  const self = members.find((member) => member.name === name);
+  const isOutdated = self !== undefined && self.abilities?.includes('user-denials') !== true;
+  const known = isOutdated
+    ? { denied: [], users: '[]', certificateUser: undefined }
+    : await node.denyContext();
+  return { ...known, users: JSON.parse(known.users), cluster: clusterIdFrom(cluster), isOutdated };
+};
+
+const named = (name: string): DenyTarget => ({ name, serial: '', issuer: '' });
+
+const parseUser = (text: string): string => {
+  if (isUserName(text)) return text;
+  throw new InvalidArgumentError(
+    'A user name has 1 to 64 letters, digits and the characters . _ @ -',
+  );
+};
+
+const parseSerial = (text: string): string => {
   const serial = canonicalSerial(text);
-  if (/^[0-9A-F]{1,40}$/.test(serial)) return { name: '', serial, issuer: '' };
+  if (/^[0-9A-F]{1,40}$/.test(serial)) return serial;
   throw new InvalidArgumentError(
     'A serial number is hexadecimal; `stockade-certs inspect FILE` shows it.',
   );
 };
 
-const certificateTarget = (path: string, data: string): DenyTarget => {
-  const { cluster } = readDirectoryIdentity(data, systemFiles);
+/** Commander would keep only the last value of an option, and leave the others undenied. */
+const repeatable =
+  (parse: (text: string) => string) =>
+  (text: string, earlier?: readonly string[]): readonly string[] => [
+    ...(earlier ?? []),
+    parse(text),
+  ];
+
+/** A name that no user has may be that of a removed user, so it is accepted with a warning. */
+const userSubject = (name: string, { users, isOutdated }: Context): Subject => {
+  if (isOutdated) {
+    throw new CodedError('not_ready', 'this node runs a release that cannot deny a user', {
+      hint: 'Nothing was denied. Run the command on an upgraded voter, or use --serial.',
+    });
+  }
+  const user = users.find(({ username }) => username === name);
+  const names = users.map(({ username }) => username);
+  const notes =
+    user === undefined
+      ? [
+          `warning: there is no user ${name}, so no present user is locked out. Did you mean ${closestName(name, names)}?`,
+        ]
+      : describeOtherCredentials(user, 'certificates');
+  return { target: named(userDenialName(name)), notes };
+};
+
+const onlyThisOne =
+  'only this certificate is denied, and its holder may have others, such as a renewed one';
+
+const serialSubject = (serial: string): Subject => ({
+  target: { name: '', serial, issuer: '' },
+  notes: [`${onlyThisOne}, a password or a token. See: stockade deny --user NAME`],
+});
+
+const readCertificate = (path: string): X509Certificate => {
   const text = readPublicText(path, systemFiles);
   try {
-    return toDenyTarget(new X509Certificate(text), path, cluster);
+    return new X509Certificate(text);
   } catch (cause) {
-    if (cause instanceof CodedError) throw cause;
     throw new CodedError('certificate_invalid', `${path} holds no certificate`, { cause });
   }
 };
 
-/** Rejects certificates that cannot authenticate here: denying them would give false assurance. */
-const toDenyTarget = (
-  certificate: X509Certificate,
-  path: string,
-  cluster: ClusterId,
-): DenyTarget => {
+/** Rejects certificates that no port accepts: denying them would give false assurance. */
+const certificateSubject = (path: string, context: Context): Subject => {
+  const { cluster, certificateUser, users } = context;
+  const certificate = readCertificate(path);
+  const target = { name: '', ...certificateIdOf(certificate) };
+  const client = userIdentityOf(certificate, { sessionReused: false }, cluster, certificateUser);
+  if (client.kind === 'user') {
+    const user = users.find(({ username }) => username === client.name);
+    const others = describeOtherCredentials(user ?? { username: client.name, perms: [] });
+    return { target, notes: [onlyThisOne, ...others] };
+  }
+  // It can pass `http.verifyClient`, and another node's settings may find a user in it.
+  if (client.kind === 'unnamed')
+    return {
+      target,
+      notes: [
+        `${onlyThisOne}. It names no user on this node, so its holder's password or token still works`,
+      ],
+    };
+  const peer = certificateIdentityOf(certificate, [purpose.clientAuth]);
+  if (peer.kind === 'node' && peer.cluster === cluster) {
+    const notes = [`${onlyThisOne}. To block the node: stockade deny ${peer.name}`];
+    return { target: { ...target, keyPin: keyPinOf(certificate) }, notes };
+  }
   const noEffectError = (problem: string, hint: string): CodedError =>
     new CodedError('certificate_invalid', `${path} ${problem}: denying it would have no effect`, {
       hint,
     });
-  const identity = certificateIdentityOf(certificate, [purpose.clientAuth]);
-  if (identity.kind === 'refused') {
-    const isAuthority = identity.reason === 'certificate_authority';
+  if (peer.kind !== 'refused') {
     throw noEffectError(
-      isAuthority ? 'is the certificate of an authority' : 'names no node and no user',
-      isAuthority
-        ? 'Deny what it signed, or replace it: stockade rotate-ca'
-        : "Name the certificate of a node's peer port (peer.crt) or of a user.",
-    );
-  }
-  if (identity.cluster !== cluster) {
-    throw noEffectError(
-      `belongs to another cluster, ${identity.cluster}`,
+      `belongs to another cluster, ${peer.cluster}`,
       `This one is ${cluster}; see \`stockade-certs inspect\`.`,
     );
   }
-  const pin = identity.kind === 'node' ? { keyPin: keyPinOf(certificate) } : {};
-  return { name: '', ...certificateIdOf(certificate), ...pin };
+  throw peer.reason === 'certificate_authority'
+    ? noEffectError(
+        'is the certificate of an authority',
+        'Deny what it signed, or replace it: stockade rotate-ca',
+      )
+    : noEffectError(
+        'names no node and no user',
+        "Name the certificate of a node's peer port (peer.crt) or of a user.",
+      );
 };
 
 const parseReason = (reason: string): string => {
@@ -84,25 +168,77 @@ const parseReason = (reason: string): string => {
 const describeTarget = ({ name, serial }: DenyTarget): string =>
   name === '' ? `certificate ${serial}` : name;
 
-const formatOutcome = (target: DenyTarget, lifted: boolean): string =>
-  lifted
-    ? `${describeTarget(target)} is no longer denied`
-    : `${describeTarget(target)} is denied: its connections are closed and refused until \`stockade deny --lift\``;
+const formatOutcome = (target: DenyTarget, denied: readonly DeniedRecord[]): string => {
+  const entry = denied.find((denial) => isUserDenial(denial) && denial.name === target.name);
+  return entry === undefined
+    ? `${describeTarget(target)} is denied: its connections are closed and refused until \`stockade deny --lift\``
+    : `the certificates of ${target.name} from before ${formatCutoff(entry)} are denied: their connections are closed and refused`;
+};
 
 const formatDenial = (denial: DeniedRecord): string =>
   [describeTarget(denial), new Date(denial.deniedMs).toISOString(), denial.reason]
     .join('  ')
     .trimEnd();
 
+/** Where a denial falls short: the members that lack it, and the entries that made room for it. */
+const describeLimits = (
+  targets: readonly DenyTarget[],
+  before: readonly DeniedRecord[],
+  inForce: DenialsInForce,
+): readonly string[] => {
+  const { denied, unconfirmed, outdated } = inForce;
+  const isIn = (list: readonly DenyTarget[], { name }: DenyTarget): boolean =>
+    list.some((other) => other.name === name);
+  const entries = denied.filter((denial) => isUserDenial(denial) && isIn(targets, denial));
+  return [
+    ...describeCutoffs(entries, inForce),
+    ...describeUnconfirmed(entries.length > 0 ? unconfirmed : [...unconfirmed, ...outdated]),
+    ...before
+      .filter((denial) => denial.issuer === removalMark && !isIn(denied, denial))
+      .map(
+        ({ name }) =>
+          `warning: the list is full, so the entry of the removed ${name} was dropped. Its certificates log in again if a user has that name`,
+      ),
+  ];
+};
+
+const printLines = (lines: readonly string[]): void => {
+  process.stdout.write(lines.map((line) => `${line}\n`).join(''));
+};
+
+const denySubjects = async (
+  node: AdminClient['node'],
+  context: Context,
+  subjects: readonly Subject[],
+  reason: string,
+): Promise<void> => {
+  const targets = subjects.map(({ target }) => target);
+  const denied = await node.deny({ deny: targets, lift: [], reason });
+  // A denied node is disconnected, and so can confirm nothing.
+  const areNodes = targets.every(
+    (one) => one.keyPin !== undefined || (one.name !== '' && !isUserDenial(one)),
+  );
+  const inForce =
+    areNodes || context.isOutdated
+      ? { denied, outdated: [], unconfirmed: [] }
+      : await node.confirmDenials();
+  printLines(targets.map((target) => formatOutcome(target, denied)));
+  printNotes([
+    ...subjects.flatMap(({ notes }) => notes),
+    ...describeLimits(targets, context.denied, inForce),
+  ]);
+};
+
 export const denyCommand = targetCommand('deny')
-  .description('block a node or a certificate immediately')
+  .description('block a node, or the certificates of a user, immediately')
   .argument('[NAME...]', 'the nodes')
   .option(
-    '--serial <HEX>',
-    'the serial number of one certificate, of a node or a user',
-    serialTarget,
+    '--user <NAME>',
+    'all certificates that a user has been issued so far',
+    repeatable(parseUser),
   )
-  .option('--certificate <FILE>', 'a certificate file, identified by serial number and issuer')
+  .option('--serial <HEX>', 'only the certificate with this serial number', repeatable(parseSerial))
+  .option('--certificate <FILE>', 'only the certificate in this file', repeatable(resolve))
   .option(
     '--reason <TEXT>',
     'recorded in the deny list and reported to the denied party',
@@ -110,27 +246,28 @@ export const denyCommand = targetCommand('deny')
   )
   .option('--lift', 'remove the entry from the deny list')
   .option('--list', 'show the deny list')
-  .addHelpText('after', '\nExample: stockade deny n3 --reason "disk stolen"')
+  .addHelpText('after', '\nExample: stockade deny --user app --reason "laptop stolen"')
   .action(async (names, options) => {
-    const { serial, certificate, reason = '', lift = false, list = false } = options;
-    const data = await dataDirectoryOf(findTarget(options));
-    const targets = names.map(nodeTarget);
-    if (serial !== undefined) targets.push(serial);
-    if (certificate !== undefined) targets.push(certificateTarget(resolve(certificate), data));
-    if ((targets.length === 0) !== list) {
-      throw new CodedError('usage', 'name the nodes or the certificate to deny', {
-        hint: 'For example: stockade deny n3, or --serial HEX, or --certificate FILE; --list alone shows the list',
+    const { user = [], serial = [], certificate = [], reason = '', lift, list = false } = options;
+    const nodes = names.map(parseNodeName);
+    if (([nodes, user, serial, certificate].flat().length === 0) !== list) {
+      throw new CodedError('usage', 'name the nodes, the user or the certificate to deny', {
+        hint: 'For example: stockade deny n3, or --user NAME, --serial HEX or --certificate FILE; --list alone shows the list',
       });
     }
-    const denyList = await withLocalNode(data, (node) =>
-      node.deny({
-        deny: lift ? [] : targets,
-        lift: lift ? targets : [],
-        reason,
-      }),
-    );
-    const lines = list
-      ? denyList.map(formatDenial)
-      : targets.map((target) => formatOutcome(target, lift));
-    process.stdout.write(lines.map((line) => `${line}\n`).join(''));
+    await withTargetNode(options, async (node) => {
+      if (list)
+        return printLines((await node.deny({ deny: [], lift: [], reason })).map(formatDenial));
+      const context = await readContext(node);
+      const subjects = [
+        ...nodes.map((name) => ({ target: named(name), notes: [] })),
+        ...user.map((name) => userSubject(name, context)),
+        ...serial.map(serialSubject),
+        ...certificate.map((path) => certificateSubject(path, context)),
+      ];
+      if (!lift) return denySubjects(node, context, subjects, reason);
+      const targets = subjects.map(({ target }) => target);
+      await node.deny({ deny: [], lift: targets, reason });
+      printLines(targets.map((target) => `${describeTarget(target)} is no longer denied`));
+    });
   });

@@ -5,6 +5,7 @@ import { CodedError } from '#base/errors.ts';
 import { isUserName } from '#base/identity/names.ts';
 import { systemFiles } from '#base/io/file-system.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
+import { describeOtherCredentials, printNotes } from '#cli/cluster/revocation-report.ts';
 import type { UserEntry } from '#security/auth/auth-file-schema.ts';
 import {
   mayCreateAuthFile,
@@ -73,11 +74,12 @@ const passwd = passwordCommand('passwd')
   .addHelpText('after', '\nExample: stockade user passwd app')
   .action(async (name, options) => {
     const store = await openUserStore(options);
-    requireUser(store.read(), name);
+    const user = requireUser(store.read(), name);
     if (name === '*') throw new CodedError('usage', 'the anonymous user * cannot have a password');
     const password = await obtainPasswordHash(options, name);
     await store.edit((users) => replaceUser(users, { ...requireUser(users, name), password }));
     report(`${password === null ? 'removed' : 'changed'} the password of ${name}`);
+    printNotes(describeOtherCredentials(user, 'password'));
     const passwordFile = nodeDirectory(dirname(resolveAuthFile(options).path)).adminPassword;
     if (name === 'admin' && systemFiles.status(passwordFile) !== undefined) {
       report(

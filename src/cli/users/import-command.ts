@@ -1,12 +1,21 @@
 // Commands on a whole set of users: `stockade user import`, `apply` and `export`.
 
+import { join } from 'node:path';
 import * as Type from 'typebox';
 import { CodedError } from '#base/errors.ts';
 import { systemEffects } from '#base/io/effects.ts';
 import { parseJsonFile } from '#base/json/schema.ts';
 import { closedObject } from '#base/json/shapes.ts';
+import { formatNames, printNotes } from '#cli/cluster/revocation-report.ts';
 import { readPrivateText, readPublicText } from '#config/data-directory/node-files.ts';
-import { lenientRules, parseAuthFile } from '#security/auth/auth-file.ts';
+import { replicatedUsersMarker } from '#protocol/admin-rpc.ts';
+import {
+  type AuthReload,
+  diffUsers,
+  lenientRules,
+  parseAuthFile,
+  usersDigest,
+} from '#security/auth/auth-file.ts';
 import type { UserEntry } from '#security/auth/auth-file-schema.ts';
 import { userSchema } from '#security/auth/auth-file-schema.ts';
 import { bcryptCostOf, passwordProblem } from '#security/auth/credentials.ts';
@@ -58,17 +67,70 @@ const importCommand = userCommand('import')
   .addHelpText('after', '\nExample: stockade user import /etc/rqlite/auth.json')
   .action(importUsersFrom);
 
+type ChangeKinds = readonly (readonly [kind: keyof AuthReload, label: string])[];
+
+/** The changes that can give access. */
+const gains: ChangeKinds = [
+  ['added', 'added users'],
+  ['issued', 'added tokens and signers'],
+  ['editedTokens', 'changed tokens'],
+  ['newPasswords', 'changed passwords'],
+  ['newRights', 'changed rights'],
+];
+
+const losses: ChangeKinds = [
+  ['removed', 'removed users'],
+  ['revoked', 'revoked tokens and signers'],
+];
+
+const describeChange = (change: AuthReload, kinds: ChangeKinds): readonly string[] =>
+  kinds
+    .filter(([kind]) => change[kind].length > 0)
+    .map(([kind, label]) => `${label}: ${formatNames(change[kind])}`);
+
+const readIfPresent = (path: string): string | undefined =>
+  systemEffects.files.status(path) && readPublicText(path, systemEffects.files);
+
+/**
+ * A node stops updating its copy of replicated users once that is edited, so the copy can hold what
+ * was revoked since. So can one that an editor had open meanwhile, which only its tokens betray.
+ *
+ * @param current the users in force, as the text of an auth file
+ * @throws CodedError `safety_check`
+ */
+const requireNothingRestored = (change: AuthReload, data: string, current: string): void => {
+  const copiedDigest = readIfPresent(join(data, replicatedUsersMarker));
+  if (copiedDigest === undefined) return;
+  if (copiedDigest === usersDigest(current) && change.issued.length === 0) return;
+  const lines = describeChange(change, gains);
+  if (lines.length === 0) return;
+  throw new CodedError(
+    'safety_check',
+    `the file may be older than the users of the cluster, and restore revoked access (${lines.join('; ')})`,
+    {
+      hint: 'Nothing was changed. Repeat your edit on the output of `stockade user export`, apply that, and delete the auth file. If you intend all of these changes, add --force.',
+    },
+  );
+};
+
 const applyCommand = userCommand('apply')
   .description('replace all users and tokens with those of an auth file')
   .argument('<FILE>', 'the auth file')
+  .option('--force', "apply the node's own auth file even if that may restore revoked access")
   .addHelpText('after', '\nExample: stockade user apply auth.json')
   .action(async (source, options) => {
     const text = readPublicText(source, systemEffects.files);
-    const { rules = { ...lenientRules, plaintextPasswords: false } } = resolveAuthFile(options);
-    const { size } = parseAuthFile(text, rules, source);
+    const { path, rules = { ...lenientRules, plaintextPasswords: false } } =
+      resolveAuthFile(options);
+    const users = parseAuthFile(text, rules, source);
     const store = await openUserStore(options);
+    const current = store.exists ? JSON.stringify(store.read()) : text;
+    const change = diffUsers(parseAuthFile(current, lenientRules), users);
+    if (!options.force && store.node !== undefined && text === readIfPresent(path))
+      requireNothingRestored(change, store.node, current);
     await store.replace(parseUsers(text));
-    process.stderr.write(`${store.name} now has the ${size} users of ${source}\n`);
+    const lines = describeChange(change, [...gains, ...losses]);
+    printNotes([`${store.name} now has the ${users.size} users of ${source}`, ...lines]);
     await warnOfRefusedViews(parseUsers(text), store.node);
   });
 

@@ -4,6 +4,7 @@ import { Command, InvalidArgumentError } from '@commander-js/extra-typings';
 import { CodedError } from '#base/errors.ts';
 import { systemEffects } from '#base/io/effects.ts';
 import { formatTable } from '#base/text/table.ts';
+import { describeOtherCredentials, printNotes } from '#cli/cluster/revocation-report.ts';
 import { jsonOption } from '#cli/options.ts';
 import { readPublicText } from '#config/data-directory/node-files.ts';
 import type { SignerEntry } from '#security/auth/auth-file-schema.ts';
@@ -89,6 +90,7 @@ const revoke = userCommand('revoke')
   .action(async (id, options) => {
     const isRevoked = (entry: SignerEntry): boolean => requireSigner(entry).id === id;
     const store = await openUserStore(options);
+    let notes: readonly string[] = [];
     await store.edit((users) => {
       const owner = users.find(({ signers }) => signers?.some(isRevoked));
       if (owner === undefined) {
@@ -97,9 +99,10 @@ const revoke = userCommand('revoke')
         });
       }
       const signers = (owner.signers ?? []).filter((entry) => !isRevoked(entry));
+      notes = describeOtherCredentials({ ...owner, signers });
       return replaceUser(users, { ...owner, signers });
     });
-    process.stderr.write(`signer ${id} is revoked in ${store.name}\n`);
+    printNotes([`signer ${id} is revoked in ${store.name}`, ...notes]);
   });
 
 export const signerCommand = new Command('signer')

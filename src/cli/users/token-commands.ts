@@ -6,6 +6,7 @@ import { durationIn } from '#base/command-line/parsers.ts';
 import { CodedError } from '#base/errors.ts';
 import { systemEffects } from '#base/io/effects.ts';
 import { formatTable } from '#base/text/table.ts';
+import { describeOtherCredentials, printNotes } from '#cli/cluster/revocation-report.ts';
 import { jsonOption } from '#cli/options.ts';
 import type { TokenEntry } from '#security/auth/auth-file-schema.ts';
 import { idOfToken, newToken } from '#security/auth/credentials.ts';
@@ -95,6 +96,7 @@ const revoke = userCommand('revoke')
   .action(async (argument, options) => {
     const tokenId = idOfToken(argument);
     const store = await openUserStore(options);
+    let notes: readonly string[] = [];
     await store.edit((users) => {
       const owner = users.find(({ tokens = [] }) => tokens.some((token) => token.id === tokenId));
       if (owner === undefined) {
@@ -103,9 +105,10 @@ const revoke = userCommand('revoke')
         });
       }
       const tokens = (owner.tokens ?? []).filter((token) => token.id !== tokenId);
+      notes = describeOtherCredentials({ ...owner, tokens });
       return replaceUser(users, { ...owner, tokens });
     });
-    process.stderr.write(`token ${tokenId} is revoked in ${store.name}\n`);
+    printNotes([`token ${tokenId} is revoked in ${store.name}`, ...notes]);
   });
 
 export const tokenCommand = new Command('token')

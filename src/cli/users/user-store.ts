@@ -5,9 +5,10 @@ import { CodedError } from '#base/errors.ts';
 import { systemFiles } from '#base/io/file-system.ts';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
+import { describeRemoval, describeUnrevoked, printNotes } from '#cli/cluster/revocation-report.ts';
 import { findTarget } from '#cli/target.ts';
 import { replicatedUsersMarker, type UsersChange } from '#protocol/admin-rpc.ts';
-import { usersDigest } from '#security/auth/auth-file.ts';
+import { removedUsers, usersDigest } from '#security/auth/auth-file.ts';
 import type { UserEntry } from '#security/auth/auth-file-schema.ts';
 import { bcryptCostOf } from '#security/auth/credentials.ts';
 import { hashPassword } from '#security/auth/hash-password.ts';
@@ -111,14 +112,21 @@ const dataDirectoriesBeside = (path: string): readonly string[] => {
   return findTarget({ data: root }).nodes.map((node) => nodeDirectory(node).data);
 };
 
-const fileStore = (path: string): UserStore => ({
-  name: path,
-  exists: exists(path),
-  read: () => readUsers(path),
-  edit: async (change) => editUsers(path, change),
-  replace: async (users) =>
-    exists(path) ? editUsers(path, () => users) : createAuthFile(path, users),
-});
+const fileStore = (path: string): UserStore => {
+  const edit = async (change: (users: Users) => Users): Promise<void> => {
+    const before = JSON.stringify(readUsers(path));
+    editUsers(path, change);
+    const removed = removedUsers(before, JSON.stringify(readUsers(path)));
+    printNotes(describeUnrevoked(removed, 'only a file was changed'));
+  };
+  return {
+    name: path,
+    exists: exists(path),
+    read: () => readUsers(path),
+    edit,
+    replace: async (users) => (exists(path) ? edit(() => users) : createAuthFile(path, users)),
+  };
+};
 
 const clusterStore = (directory: string, text: string): UserStore => ({
   name: 'the cluster',
@@ -129,7 +137,7 @@ const clusterStore = (directory: string, text: string): UserStore => ({
     for (let attempt = 1; ; attempt++) {
       const after = formatUsers(change(parseUsers(before)).map(withHashedPassword));
       try {
-        return await commit(directory, { text: after, basedOn: usersDigest(before) });
+        return await commit(directory, before, { text: after, basedOn: usersDigest(before) });
       } catch (error) {
         const isConflict = error instanceof CodedError && error.code === 'users_changed';
         if (!isConflict || attempt === attemptsMax) throw error;
@@ -137,7 +145,7 @@ const clusterStore = (directory: string, text: string): UserStore => ({
       before = (await withLocalNode(directory, (node) => node.getUsers())) ?? before;
     }
   },
-  replace: (users) => commit(directory, { text: formatUsers(users.map(withHashedPassword)) }),
+  replace: (users) => commit(directory, text, { text: formatUsers(users.map(withHashedPassword)) }),
 });
 
 /** Plaintext passwords (`compat.plaintextPasswords`) never enter the Raft log. */
@@ -147,8 +155,14 @@ const withHashedPassword = (user: UserEntry): UserEntry => {
   return { ...user, password: hashPassword(password) };
 };
 
-const commit = async (directory: string, change: UsersChange): Promise<void> => {
-  const { unconfirmed } = await withLocalNode(directory, (node) => node.setUsers(change));
+const commit = async (directory: string, before: string, change: UsersChange): Promise<void> => {
+  const { removal, ...changed } = await withLocalNode(directory, (node) => node.setUsers(change));
+  printNotes(
+    removal === undefined
+      ? describeUnrevoked(removedUsers(before, change.text), 'this node runs a release before 1.6')
+      : describeRemoval(removal),
+  );
+  const unconfirmed = [...new Set([...changed.unconfirmed, ...(removal?.unconfirmed ?? [])])];
   if (unconfirmed.length === 0) return;
   process.stderr.write(
     `not yet in force on ${unconfirmed.join(', ')}: a node applies the change when it catches up, unless its auth.source is "file"\n`,

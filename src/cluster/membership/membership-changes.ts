@@ -1,6 +1,6 @@
 // Changes of the cluster record. The leader makes them, and other voters send it theirs, so
-// leadership moves only to remove or deny the leader itself. Any member may request its own removal
-// or register its own new key.
+// leadership moves only to remove or deny the leader itself, or if its release is too old for a
+// denial. Any member may request its own removal or register its own new key.
 
 import { X509Certificate } from 'node:crypto';
 import { CodedError } from '#base/errors.ts';
@@ -9,9 +9,12 @@ import { unreachable } from '#base/invariant.ts';
 import type { Clock } from '#base/io/clock.ts';
 import { pollUntil } from '#base/io/timers.ts';
 import type { Logger } from '#base/telemetry/logger.ts';
+import type { Followers } from '#cluster/leadership/followers.ts';
 import type { Leadership } from '#cluster/leadership/leadership.ts';
 import type { ChangeOf, ClusterChange } from '#cluster/peers/cluster-change.ts';
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
+import { deniedMax } from '#protocol/cluster-record-codec.ts';
+import { isUserDenial } from '#protocol/member.ts';
 import type { Raft } from '#raft/raft.ts';
 import { nodeId } from '#raft/types.ts';
 import type { Transport } from '#replication/transport/transport.ts';
@@ -54,6 +57,7 @@ export interface MembershipChangesOptions {
   readonly leadership: Pick<Leadership, 'isLeader' | 'acquire' | 'transfer'>;
   readonly transport: Pick<Transport, 'isUp' | 'certificatesOf' | 'silentMs'>;
   readonly calls: PeerCalls;
+  readonly followers: Pick<Followers, 'reportOf'>;
   readonly material: () => Pick<PeerMaterial, 'certificate'>;
   readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs'>;
   readonly log: Pick<Logger, 'info'>;
@@ -143,9 +147,10 @@ export class MembershipChanges {
         });
       }
       // The leader does not evict itself, so this node takes over.
-      await leadership.acquire(changeTimeoutMs, () =>
-        evicted.includes(raft.softState.leader ?? ''),
-      );
+      await leadership.acquire(changeTimeoutMs, () => {
+        const { leader } = raft.softState;
+        return leader !== undefined && (evicted.includes(leader) || this.#isTooOld(leader, change));
+      });
       const { leader } = raft.softState;
       const outcome = leadership.isLeader
         ? this.#apply(change)
@@ -156,6 +161,29 @@ export class MembershipChanges {
     throw new CodedError('no_leader', 'no leader could be reached in time', {
       hint: 'Check that a majority of the voters are running and connected, then try again. If they are lost for good, see docs/guides/recovery.md.',
     });
+  }
+
+  /** A leader before 1.6 can neither deny a user nor make room in a full list. */
+  #isTooOld(leader: string, change: ClusterChange): boolean {
+    const { members } = this.#options;
+    if (change.type !== 'deny' || members.abilitiesOf(leader).includes('user-denials'))
+      return false;
+    const { targets } = change;
+    return (
+      targets.some(isUserDenial) || members.committed.denied.length + targets.length > deniedMax
+    );
+  }
+
+  /**
+   * The time by the foremost clock of the voters. Any of them may run the CA, and a cutoff by a
+   * slower clock would spare the certificates that it has just issued.
+   */
+  get #foremostMs(): number {
+    const { raft, followers, clock } = this.#options;
+    const offsets = raft.membership.voters.map(
+      (name) => followers.reportOf(name)?.clockOffsetMs ?? 0,
+    );
+    return Math.ceil(clock.wallMs() + Math.max(0, ...offsets));
   }
 
   #evictedBy(change: ClusterChange): readonly string[] {
@@ -190,12 +218,12 @@ export class MembershipChanges {
       case 'deny':
         return this.#records.edit((record) => {
           const denials = validateDenials(record, change.targets, this.#view);
-          return withDenied(record, denials, { reason: change.reason, nowMs: clock.wallMs() });
+          return withDenied(record, denials, { reason: change.reason, nowMs: this.#foremostMs });
         });
       case 'lift':
         return this.#records.edit((record) => withoutDenied(record, change.targets));
       case 'users':
-        return this.#records.edit((record) => withUsers(record, change));
+        return this.#records.edit((record) => withUsers(record, change, this.#foremostMs));
       default:
         return unreachable(change);
     }

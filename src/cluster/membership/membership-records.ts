@@ -12,9 +12,12 @@ import {
   type DeniedRecord,
   firstStoreIdOf,
   type GrantRecord,
+  isUserDenial,
   type MemberRecord,
+  removalMark,
+  userDenialName,
 } from '#protocol/member.ts';
-import { usersDigest } from '#security/auth/auth-file.ts';
+import { removedUsers, userNamesIn, usersDigest } from '#security/auth/auth-file.ts';
 
 /**
  * Grants are kept this long after expiry, so that errors can distinguish them from unknown ones.
@@ -249,7 +252,7 @@ export const withoutMember = (record: ClusterRecord, name: string): ClusterRecor
   };
 };
 
-/** The subject of a denial: a node name, or a certificate's serial number and issuer. */
+/** The subject of a denial: a node, a user, or a certificate's serial number and issuer. */
 export type DenyTarget = Pick<DeniedRecord, 'name' | 'serial' | 'issuer' | 'keyPin'>;
 
 const isCoveredBy = (a: DenyTarget, b: DenyTarget): boolean =>
@@ -260,31 +263,68 @@ const isMemberOrInvited = (record: ClusterRecord, name: string): boolean =>
   memberOf(record, name) !== undefined ||
   record.grants.some((grant) => grant.name === name && grant.usedMs === 0);
 
+/** A user's cutoff only moves forward, even if the clocks were set back. */
+const nextCutoffMs = (previous: DeniedRecord | undefined, nowMs: number): number =>
+  Math.max(nowMs, (previous?.deniedMs ?? 0) + 1);
+
 /**
- * Adds deny-list entries, skipping existing ones. Entries are never evicted.
- * @throws CodedError `not_found` for an unknown name, `queue_full` above `deniedMax`
+ * The entries that make room for an operator's, in the order in which they do. One whose name is in
+ * use again goes last, because dropping it lets the former user's certificates in at once.
+ */
+const removalEntries = ({ users = '[]' }: ClusterRecord, denied: readonly DeniedRecord[]) => {
+  const inUse = new Set(userNamesIn(users).map(userDenialName));
+  return denied
+    .filter(({ issuer }) => issuer === removalMark)
+    .sort((a, b) => Number(inUse.has(a.name)) - Number(inUse.has(b.name)));
+};
+
+/**
+ * Adds deny-list entries. An existing one stays as it is, except that a user's gets a later time. A
+ * full list drops entries of removed users, and no others.
+ * @throws CodedError `not_found` for an unknown node, `queue_full` above `deniedMax`
  */
 export const withDenied = (
   record: ClusterRecord,
   targets: readonly DenyTarget[],
   { reason, nowMs }: { readonly reason: string; readonly nowMs: number },
 ): ClusterRecord => {
-  const newTargets = targets.filter(
-    (target) => !record.denied.some((denial) => isCoveredBy(target, denial)),
+  const users = new Set(targets.filter(isUserDenial).map(({ name }) => name));
+  const others = targets.filter(
+    (target) =>
+      !isUserDenial(target) && !record.denied.some((denial) => isCoveredBy(target, denial)),
   );
-  if (newTargets.length === 0) return record;
-  const unknown = newTargets.find(({ name }) => name !== '' && !isMemberOrInvited(record, name));
+  if (users.size + others.length === 0) return record;
+  const unknown = others.find(({ name }) => name !== '' && !isMemberOrInvited(record, name));
   if (unknown !== undefined) throw unknownMember(record, unknown.name);
   const denied = [
-    ...record.denied,
-    ...newTargets.map((target) => ({ ...target, deniedMs: nowMs, reason })),
+    ...record.denied.filter(({ name }) => !users.has(name)),
+    ...others.map((target) => ({ ...target, deniedMs: nowMs, reason })),
+    ...Array.from(users, (name) => {
+      const previous = record.denied.find((denial) => denial.name === name);
+      return { name, serial: '', issuer: '', deniedMs: nextCutoffMs(previous, nowMs), reason };
+    }),
   ];
-  if (denied.length > deniedMax) {
+  const excess = denied.length - deniedMax;
+  if (excess <= 0) return { ...record, denied };
+  const dropped = removalEntries(record, denied).slice(0, excess);
+  if (dropped.length < excess) {
     throw new CodedError('queue_full', `the cluster stores at most ${deniedMax} denials`, {
-      hint: 'Lift those of certificates that have expired, or replace the CA: stockade rotate-ca',
+      hint: 'Nothing was denied. Lift the entries of certificates that have expired: see stockade deny --list',
     });
   }
-  return { ...record, denied };
+  return { ...record, denied: denied.filter((denial) => !dropped.includes(denial)) };
+};
+
+/** Denies the certificates of removed users, as far as the list has room. */
+const withRemovals = (denied: readonly DeniedRecord[], users: readonly string[], nowMs: number) => {
+  const next = [...denied];
+  for (const name of users.map(userDenialName)) {
+    const at = next.findIndex((denial) => denial.name === name);
+    const [previous] = at < 0 ? [] : next.splice(at, 1);
+    const entry = previous ?? { name, serial: '', issuer: removalMark, reason: 'user removed' };
+    if (next.length < deniedMax) next.push({ ...entry, deniedMs: nextCutoffMs(previous, nowMs) });
+  }
+  return next;
 };
 
 /** Lifts denials. @throws CodedError `not_found` when one of them is not denied */
@@ -308,10 +348,15 @@ export const withoutDenied = (
   };
 };
 
-/** Replaces the users. @throws CodedError `users_changed` if the change is based on others */
+/**
+ * Replaces the users. The certificates of those that are gone are denied, so that they cannot log
+ * in as a later user of the same name.
+ * @throws CodedError `users_changed` if the change is based on other users
+ */
 export const withUsers = (
   record: ClusterRecord,
-  { text, basedOn, fileDigest }: ChangeOf<'users'>,
+  { text, basedOn, fileDigest, removedFromFile = [] }: ChangeOf<'users'>,
+  nowMs: number,
 ): ClusterRecord => {
   if (record.users === text) return record;
   const digest = record.users === undefined ? fileDigest : usersDigest(record.users);
@@ -320,5 +365,6 @@ export const withUsers = (
       hint: 'Nothing was changed. Run the command again.',
     });
   }
-  return { ...record, users: text };
+  const removed = record.users === undefined ? removedFromFile : removedUsers(record.users, text);
+  return { ...record, users: text, denied: withRemovals(record.denied, removed, nowMs) };
 };

@@ -44,12 +44,14 @@ export const clusterChangeSchema = taggedUnion([
   Type.Object({ type: Type.Literal('deny'), targets: denyTargets, reason: text }),
   Type.Object({ type: Type.Literal('lift'), targets: denyTargets }),
   // Replaces the users with the text of an auth file, unless they no longer have the digest
-  // `basedOn`. Until users are replicated, those in force have the digest `fileDigest`.
+  // `basedOn`. Until users are replicated, those in force have the digest `fileDigest`, and only
+  // the sender knows which of them the text lacks.
   Type.Object({
     type: Type.Literal('users'),
     text: Type.String(),
     basedOn: Type.Optional(text),
     fileDigest: text,
+    removedFromFile: Type.Optional(Type.Immutable(Type.Array(text))),
   }),
 ]);
 

@@ -177,6 +177,8 @@ export const peerCalls = {
   ),
   /** The digest of the users that the peer enforces. */
   usersDigest: define(20, none, digest),
+  /** From a voter: the digest of the deny list that the peer enforces. Since 1.6. */
+  deniedDigest: define(85, none, digest),
   /** Between voters: the caller's profile, for the peer's. */
   exchangeProfiles: define(60, profileSchema, profileSchema),
   /** The peer's share of the statement statistics. */

@@ -65,6 +65,7 @@ const calls: Rows<keyof typeof peerCalls> = {
   transferLeadership: voters,
   changeMembers: voters,
   certificates: voters,
+  deniedDigest: voters,
   health: voters,
   exchangeProfiles: voters,
   overview: voters,

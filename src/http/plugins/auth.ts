@@ -10,6 +10,7 @@ import { type Caller, checkAccess } from '#http/service/caller.ts';
 import type { Auth } from '#security/auth/auth.ts';
 import { parseBearerToken } from '#security/auth/credentials.ts';
 import { type Login, loginOf, type Principal } from '#security/auth/principal.ts';
+import type { IssuedCertificate } from '#security/tls/deny-list.ts';
 import { loggedPath } from './audit.ts';
 import { HttpError } from './errors.ts';
 
@@ -64,6 +65,7 @@ export const callerOf = (
     user: state.user,
     tokenId: login.tokenId,
     serial: login.serial,
+    issuance: login.issuance,
     address: state.connection.address,
     requestId: id,
     connection: socket,
@@ -168,15 +170,16 @@ export class Authenticator {
   /** The user of the certificate, or else `*`. Undefined if the route needs no user. */
   #loginWithoutHeader(
     request: FastifyRequest,
-    certificate: { readonly name: string; readonly serial: string } | undefined,
+    certificate: (IssuedCertificate & { readonly name: string }) | undefined,
   ): Login | undefined {
     const { auth } = this.#options;
     const { address } = request.state.connection;
     if (certificate !== undefined) {
-      const { name, serial } = certificate;
+      const { name, serial, issuer, issuedMs } = certificate;
       const login = loginOf('certificate', '', () => auth.currentPrincipal(name, '', address));
       if (login === undefined) throw this.#deny(request, name, unauthenticated);
-      return { ...login, serial };
+      // A certificate can date from before 1970, which the peer protocol cannot express.
+      return { ...login, serial, issuance: { issuer, issuedMs: Math.max(0, issuedMs) } };
     }
     const login = auth.anonymousLogin(address);
     const permissions = permissionsOf(request);

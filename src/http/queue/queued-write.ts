@@ -121,12 +121,13 @@ export const createBatchRequest = (
 export const callerOfBatch = (batch: readonly NumberedWrite[]): Caller => {
   const [first, ...others] = batch.map(({ write }) => write.caller);
   invariant(first !== undefined, 'a batch must not be empty');
-  const { user, tokenId, serial, address, requestId } = first;
+  const { user, tokenId, serial, issuance, address, requestId } = first;
   const mayWrite = (caller: Caller): boolean => caller.principal()?.may('execute') === true;
   return {
     user,
     tokenId,
     serial,
+    issuance,
     address,
     requestId,
     principal: () => (others.every(mayWrite) ? first.principal() : undefined),

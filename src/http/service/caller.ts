@@ -3,6 +3,7 @@
 
 import { CodedError } from '#base/errors.ts';
 import type { Charge } from '#http/memory-account.ts';
+import type { Issuance } from '#protocol/forward.ts';
 import type { Permission, Principal } from '#security/auth/principal.ts';
 
 /** The client's connection. A socket satisfies this interface. */
@@ -19,6 +20,7 @@ export interface Caller {
   readonly tokenId: string;
   /** Of the client certificate with which the user logged in. */
   readonly serial?: string | undefined;
+  readonly issuance?: Issuance | undefined;
   /** The client's IP address. */
   readonly address: string;
   readonly requestId: string;
@@ -46,7 +48,7 @@ export const requireAccess = (caller: Caller, permissions: readonly Permission[]
   if (principal === undefined) {
     // The client's own node accepts the credential, so asking for another would not help.
     throw caller.isForwarded === true
-      ? denied('The leader does not accept this user, its token or its address')
+      ? denied('The leader does not accept this user, its credential or its address')
       : new CodedError('unauthenticated', 'The credential has expired or was revoked');
   }
   for (const permission of permissions) requirePermission(principal, permission);

@@ -40,6 +40,7 @@ export const messageOf = (
     user: caller.user,
     tokenId: caller.tokenId,
     serial: caller.serial,
+    issuance: caller.issuance,
     requestId: caller.requestId,
     clientAddress: caller.address,
     timeoutMs: Math.max(1, Math.ceil(timeoutMs)),

@@ -1,5 +1,6 @@
 // Both ends of forwarding. The node that has the client authenticates it. The leader runs the
-// request through its own data service, with its own record of the user and the token.
+// request through its own data service, with its own record of the user, its own tokens and its
+// own deny list.
 //
 // A large result stays with the API server that produces it, and each further chunk is fetched by a
 // request of its own. The steps of a read-only transaction go to their API server in the same way.
@@ -9,6 +10,7 @@ import { CodedError, isErrorCode } from '#base/errors.ts';
 import { cryptoRandom } from '#base/io/random.ts';
 import { payloadBytesMax, resultIdleMs } from '#base/limits.ts';
 import type { Backend } from '#http/backend.ts';
+import type { ClientCertificateOptions } from '#http/client-certificates.ts';
 import { errorResponseFrom, renderErrorBody } from '#http/error-response.ts';
 import { Charge, type MemoryAccount, noMemoryError } from '#http/memory-account.ts';
 import { blobsMaxOf } from '#http/parse-request.ts';
@@ -127,6 +129,7 @@ const errorFromLeader = (json: Uint8Array): CodedError => {
 
 export interface ForwardedOptions {
   readonly auth: Pick<Auth, 'currentPrincipal'>;
+  readonly denied?: ClientCertificateOptions['denied'];
   readonly data: {
     run(caller: Caller, request: DataRequest, options: RequestOptions): Promise<DataResult>;
   };
@@ -250,14 +253,21 @@ export class ForwardedRequests {
   }
 
   #callerOf(message: ForwardRequest, charge: Charge): Caller {
-    const { user, tokenId, serial, requestId, clientAddress: address } = message;
+    const { auth, denied } = this.#options;
+    const { user, tokenId, serial, issuance, requestId, clientAddress: address } = message;
+    // The client's node may not have learnt of a denial yet. One before 1.6 sends only the serial.
+    const certificate = serial && { serial, issuer: '', issuedMs: Infinity, ...issuance };
     return {
       user,
       tokenId,
       serial,
+      issuance,
       address,
       requestId,
-      principal: () => this.#options.auth.currentPrincipal(user, tokenId, address),
+      principal: () =>
+        certificate && denied?.(certificate, user)
+          ? undefined
+          : auth.currentPrincipal(user, tokenId, address),
       // The forwarding node records it, together with the credential.
       recordDenial: () => undefined,
       charge,

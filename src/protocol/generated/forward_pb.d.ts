@@ -24,6 +24,7 @@ export interface ForwardRequest {
   restrictsDrop?: boolean;
   serial?: string;
   mark?: string;
+  issuance: Issuance | null;
 }
 
 export declare const ForwardRequestSchema: Schema<ForwardRequest>;
@@ -31,6 +32,13 @@ export declare const ForwardRequestSchema: Schema<ForwardRequest>;
 export declare const ForwardRequest_Kind: {"UNSPECIFIED":0,"EXECUTE":1,"QUERY":2,"REQUEST":3,"LOAD":4,"LOAD_STEP":5,"TRANSACTION_OPEN":6,"TRANSACTION_RUN":7,"TRANSACTION_COMMIT":8,"TRANSACTION_ROLLBACK":9,"DESCRIBE":10,"STREAM_SAVE":11,"STREAM_RESUME":12,"READ_BEGIN":13,"RESULT_NEXT":14,"RESULT_CLOSE":15,"TRANSACTION_CLAIM":16,"MARKED_REQUEST":17};
 
 export declare const ForwardRequest_Level: {"UNSPECIFIED":0,"NONE":1,"WEAK":2,"LINEARIZABLE":3,"STRONG":4};
+
+export interface Issuance {
+  issuer: string;
+  issuedMs: number;
+}
+
+export declare const IssuanceSchema: Schema<Issuance>;
 
 export interface BatonClaim {
   token: string;

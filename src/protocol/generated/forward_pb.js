@@ -143,6 +143,10 @@ const descriptor = {
          "options": {
           "proto3_optional": true
          }
+        },
+        "issuance": {
+         "type": "Issuance",
+         "id": 30
         }
        },
        "nested": {
@@ -176,6 +180,19 @@ const descriptor = {
           "LEVEL_LINEARIZABLE": 3,
           "LEVEL_STRONG": 4
          }
+        }
+       }
+      },
+      "Issuance": {
+       "fields": {
+        "issuer": {
+         "type": "string",
+         "id": 1
+        },
+        "issuedMs": {
+         "type": "uint64",
+         "id": 2,
+         "protoName": "issued_ms"
         }
        }
       },
@@ -594,6 +611,7 @@ const descriptor = {
 export const ForwardRequestSchema = { descriptor, name: '.stockade.v1.ForwardRequest' };
 export const ForwardRequest_Kind = {"UNSPECIFIED":0,"EXECUTE":1,"QUERY":2,"REQUEST":3,"LOAD":4,"LOAD_STEP":5,"TRANSACTION_OPEN":6,"TRANSACTION_RUN":7,"TRANSACTION_COMMIT":8,"TRANSACTION_ROLLBACK":9,"DESCRIBE":10,"STREAM_SAVE":11,"STREAM_RESUME":12,"READ_BEGIN":13,"RESULT_NEXT":14,"RESULT_CLOSE":15,"TRANSACTION_CLAIM":16,"MARKED_REQUEST":17};
 export const ForwardRequest_Level = {"UNSPECIFIED":0,"NONE":1,"WEAK":2,"LINEARIZABLE":3,"STRONG":4};
+export const IssuanceSchema = { descriptor, name: '.stockade.v1.Issuance' };
 export const BatonClaimSchema = { descriptor, name: '.stockade.v1.BatonClaim' };
 export const ForwardHeaderSchema = { descriptor, name: '.stockade.v1.ForwardHeader' };
 export const ForwardReplySchema = { descriptor, name: '.stockade.v1.ForwardReply' };

@@ -326,6 +326,18 @@ export const usersDigest = (text: string): string => {
   return hash('sha256', lines.sort().join('\n'));
 };
 
+/** The names in a valid auth file, without the anonymous user. */
+export const userNamesIn = (text: string): readonly string[] =>
+  (JSON.parse(text) as UserEntry[])
+    .map(({ username }) => username)
+    .filter((name) => name !== anonymousName);
+
+/** The {@link userNamesIn} one file that the next one lacks. */
+export const removedUsers = (before: string, after: string): readonly string[] => {
+  const remaining = new Set(userNamesIn(after));
+  return userNamesIn(before).filter((name) => !remaining.has(name));
+};
+
 /** Removes from a valid auth file the permissions of `*` that `rules` do not allow. */
 export const restrictAnonymous = (text: string, rules: AuthFileRules): string => {
   const users = JSON.parse(text) as UserEntry[];

@@ -1,6 +1,7 @@
 // Authorization: the permissions, table rules and limits of an authenticated user.
 
 import { type AddressRange, inRanges } from '#base/io/addresses.ts';
+import type { Issuance } from '#protocol/forward.ts';
 import type { TableRules } from './table-rules.ts';
 import type { UserLimits } from './user-limits.ts';
 
@@ -135,6 +136,8 @@ export interface Login {
   readonly subject?: string;
   /** Serial number of the client certificate. */
   readonly serial?: string | undefined;
+  /** With `serial`: what else the deny list needs to judge the certificate. */
+  readonly issuance?: Issuance | undefined;
   /** The user's rights now, or undefined if the credential would no longer be accepted. */
   readonly current: () => Principal | undefined;
 }

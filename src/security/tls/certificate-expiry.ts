@@ -3,7 +3,8 @@
 
 import type { X509Certificate } from 'node:crypto';
 import type { Sample } from '#base/telemetry/exposition.ts';
-import { backdateMs, builtInAuthorityOf, parseCertificateBlocks } from './certificate.ts';
+import { builtInAuthorityOf, parseCertificateBlocks } from './certificate.ts';
+import { issuedMsOf } from './deny-list.ts';
 import type { HttpsMaterial, PeerMaterial } from './tls-options.ts';
 
 /** The certificate whose expiry makes a file unusable. */
@@ -122,8 +123,12 @@ const expiryOf = (
     (certificate) => certificate.validToDate.getTime() === notAfterMs,
   );
   const isBuiltIn = builtInAuthorityOf(picked?.issuer ?? '') !== undefined;
-  const notBeforeMs = (picked?.validFromDate.getTime() ?? 0) + (isBuiltIn ? backdateMs : 0);
-  return { name, notBeforeMs, notAfterMs, isBuiltIn };
+  return {
+    name,
+    notBeforeMs: picked === undefined ? 0 : issuedMsOf(picked),
+    notAfterMs,
+    isBuiltIn,
+  };
 };
 
 /** The expiry of the peer certificate and of its CA. The material must have been validated. */

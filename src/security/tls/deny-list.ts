@@ -1,7 +1,8 @@
-// Matches nodes and certificates against the replicated deny-list, by node name or serial number.
-// Peer connections and the API use the same rules.
+// Matches nodes and certificates against the replicated deny-list: by node name, by serial number,
+// or by user and time of issue. Peer connections and the API use the same rules.
 import type { X509Certificate } from 'node:crypto';
-import type { DeniedRecord } from '#protocol/member.ts';
+import { type DeniedRecord, userDenialName } from '#protocol/member.ts';
+import { backdateMs, builtInAuthorityOf } from './certificate.ts';
 
 /** The fields by which the deny-list identifies a certificate. */
 export interface CertificateId {
@@ -66,3 +67,38 @@ export const findDenial = (
   certificateId: CertificateId,
   node?: string,
 ): DeniedRecord | undefined => denied.find((denial) => isDeniedBy(denial, certificateId, node));
+
+/**
+ * When a certificate was issued, in milliseconds since 1970 by its CA's clock, rounded down to a
+ * second. Only the built-in CAs are known to backdate, and by how much.
+ */
+export const issuedMsOf = ({ validFromDate, issuer }: X509Certificate): number =>
+  validFromDate.getTime() + (builtInAuthorityOf(issuer) === undefined ? 0 : backdateMs);
+
+/** The first time at which a CA can issue a certificate that a user's entry does not deny. */
+export const firstValidMsOf = ({ deniedMs }: DeniedRecord): number =>
+  (Math.floor(deniedMs / 1000) + 1) * 1000;
+
+/** The fields by which the deny-list judges the certificate of a client. */
+export interface IssuedCertificate extends CertificateId {
+  /** See {@link issuedMsOf}. */
+  readonly issuedMs: number;
+}
+
+/** The deny-list, indexed because the API consults it at each step of a request. */
+export class DeniedClients {
+  readonly #bySerial: ReadonlyMap<string, readonly DeniedRecord[]>;
+  readonly #byName: ReadonlyMap<string, DeniedRecord>;
+
+  constructor(denied: readonly DeniedRecord[]) {
+    this.#bySerial = Map.groupBy(denied, ({ serial }) => serial);
+    this.#byName = new Map(denied.map((denial) => [denial.name, denial]));
+  }
+
+  /** @param user whom the certificate names, if anyone */
+  has(certificate: IssuedCertificate, user?: string): boolean {
+    const denial = user === undefined ? undefined : this.#byName.get(userDenialName(user));
+    if (denial !== undefined && certificate.issuedMs < firstValidMsOf(denial)) return true;
+    return findDenial(this.#bySerial.get(certificate.serial) ?? [], certificate) !== undefined;
+  }
+}

@@ -17,7 +17,12 @@ import {
   type Refused,
   refusedFor,
 } from './certificate.ts';
-import { type CertificateId, certificateIdOf } from './deny-list.ts';
+import {
+  type CertificateId,
+  certificateIdOf,
+  type IssuedCertificate,
+  issuedMsOf,
+} from './deny-list.ts';
 import {
   clientCertificateBytes,
   verifiedCertificate,
@@ -149,7 +154,7 @@ export const identifyJoiningPeer = (socket: TLSSocket): JoiningPeer | Refused =>
 };
 
 /** A user of this cluster, authenticated by a certificate from the client CA. */
-export interface CertificateUser extends CertificateId {
+export interface CertificateUser extends IssuedCertificate {
   readonly kind: 'user';
   readonly name: UserName;
   /** Expiry in milliseconds since 1970. It applies to open connections, with no grace period. */
@@ -157,7 +162,7 @@ export interface CertificateUser extends CertificateId {
 }
 
 /** A valid certificate from the client CA that names no user. Other credentials must follow. */
-interface UnnamedCertificate extends CertificateId {
+interface UnnamedCertificate extends IssuedCertificate {
   readonly kind: 'unnamed';
   readonly notAfterMs: number;
 }
@@ -188,6 +193,12 @@ const fieldOf = (certificate: X509Certificate, field: UserField): string => {
   return names.find((name) => name.startsWith(prefix))?.slice(prefix.length) ?? '';
 };
 
+const validityOf = (certificate: X509Certificate) => ({
+  ...certificateIdOf(certificate),
+  issuedMs: issuedMsOf(certificate),
+  notAfterMs: notAfterMsOf(certificate),
+});
+
 const externalIdentityOf = (
   certificate: X509Certificate,
   field: UserField | undefined,
@@ -197,14 +208,14 @@ const externalIdentityOf = (
   const refusal = leafRefusal(certificate, purposes);
   if (refusal !== undefined) return refusal;
   const name = field === undefined ? '' : fieldOf(certificate, field);
-  const validity = { ...certificateIdOf(certificate), notAfterMs: notAfterMsOf(certificate) };
+  const validity = validityOf(certificate);
   return isUserName(name) ? { kind: 'user', name, ...validity } : { kind: 'unnamed', ...validity };
 };
 
 /**
  * Returns the user that a client certificate identifies. A missing certificate is not an error,
  * since other credentials may follow. An invalid one is reported so that it can be audited.
- * @param certificate must come from `verifiedCertificate`, because its chain is not checked here
+ * @param certificate for a login it must come from `verifiedCertificate`: its chain is not checked
  * @param field `http.certificateUser`: where a certificate without a Stockade URI names its user
  */
 export const userIdentityOf = (
@@ -222,12 +233,7 @@ export const userIdentityOf = (
   if (identity.kind === 'refused') return identity;
   if (identity.cluster !== cluster) return refusedFor('other_cluster');
   if (identity.kind !== 'user') return refusedFor('other_kind');
-  return {
-    kind: 'user',
-    name: identity.name,
-    ...certificateIdOf(certificate),
-    notAfterMs: notAfterMsOf(certificate),
-  };
+  return { kind: 'user', name: identity.name, ...validityOf(certificate) };
 };
 
 const hasUnverifiedCertificate = (socket: TLSSocket): boolean => {

@@ -14,13 +14,17 @@ import type {
   AdminMember,
   AdminOfflineJoin,
   AdminStatus,
+  DenyContext,
   UsersChange,
+  UsersChanged,
 } from '#protocol/admin-rpc.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import { nodeId } from '#raft/types.ts';
+import { removedUsers } from '#security/auth/auth-file.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
 import { tryMeasure } from '#server/disk/disk-monitor.ts';
 import { lowBytesOf } from '#server/disk/disk-space.ts';
+import type { NodeDenials } from '#server/node-denials.ts';
 import type { NodeUsers } from '#server/node-users.ts';
 import type { Purge } from '#server/purge/purge.ts';
 import type { RaftNode } from '#server/raft-node.ts';
@@ -35,6 +39,7 @@ export interface AdminContext {
   readonly analyze: ApiServers['analyze'];
   readonly admission: Admission;
   readonly users: NodeUsers;
+  readonly denials: NodeDenials;
   readonly renewal: RenewalService;
   readonly purge: Purge;
   readonly runAudited: AuditedRunner;
@@ -44,7 +49,7 @@ export type AdminService = ReturnType<typeof createAdminService>;
 
 /** The methods for one connection. */
 export const createAdminService = (channel: Channel, context: AdminContext) => {
-  const { node, overview, admission, users, renewal, runAudited } = context;
+  const { node, overview, admission, users, denials, renewal, runAudited } = context;
   const { members, membership, leadership } = node;
   return {
     /** With `cluster`, first asks the members for their lag and alarms. 1.0 ignores that. */
@@ -72,6 +77,15 @@ export const createAdminService = (channel: Channel, context: AdminContext) => {
         if (lift.length > 0) await membership.request({ type: 'lift', targets: lift });
         return members.committed.denied;
       }),
+
+    /** What `stockade deny` needs to know before a change. Since 1.6, like the next. */
+    denyContext: (): DenyContext => ({
+      denied: members.committed.denied,
+      users: users.text,
+      certificateUser: node.config.http.certificateUser,
+    }),
+
+    confirmDenials: () => denials.confirm(),
 
     /** Opens grants, with this connection as their signer until it closes. */
     grant: ({ grants, ttlMs }: { grants: readonly AdminGrant[]; ttlMs: number }) =>
@@ -109,7 +123,14 @@ export const createAdminService = (channel: Channel, context: AdminContext) => {
     /** Finds what statements would access, so that `stockade user` can check table rules. */
     analyze: context.analyze,
 
-    setUsers: (change: UsersChange) => runAudited('change users', () => users.replace(change)),
+    setUsers: (change: UsersChange) =>
+      runAudited('change users', async (): Promise<UsersChanged> => {
+        const [usersBefore, deniedBefore] = [users.text, members.committed.denied];
+        const changed = await users.replace(change);
+        const removed = removedUsers(usersBefore, change.text);
+        if (removed.length === 0) return changed;
+        return { ...changed, removal: { removed, deniedBefore, ...(await denials.confirm()) } };
+      }),
   };
 };
 

@@ -23,6 +23,7 @@ export interface AdminOptions {
   readonly runAudited: AuditedRunner;
   readonly renewal: RenewalService;
   readonly users: NodeUsers;
+  readonly denials: AdminContext['denials'];
   readonly log: Logger;
 }
 
@@ -59,6 +60,7 @@ export const openAdmin = async (options: AdminOptions): Promise<OpenAdmin> => {
       analyze,
       admission,
       users,
+      denials: options.denials,
       renewal,
       purge,
       runAudited,

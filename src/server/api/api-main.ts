@@ -40,7 +40,6 @@ import { authFileRulesOf } from '#security/auth/auth-file.ts';
 import { failedReload } from '#security/auth/auth-file-watcher.ts';
 import { certificateBlocksIn, knownHosts } from '#security/tls/certificate.ts';
 import { httpsExpiries } from '#security/tls/certificate-expiry.ts';
-import { findDenial } from '#security/tls/deny-list.ts';
 import { identifyUser } from '#security/tls/peer-identity.ts';
 import { MaterialWatch, materialPollIntervalMs } from '#security/tls/reloadable-material.ts';
 import { limitChains } from '#security/tls/secure-context.ts';
@@ -149,7 +148,7 @@ const openApiServer = async (
     certificates: {
       identify: (socket) =>
         identifyUser(socket, clusterIdFrom(start.cluster), http.certificateUser),
-      denied: (certificate) => findDenial(pushed.denied, certificate) !== undefined,
+      denied: (certificate, user) => pushed.denied.has(certificate, user),
       wallMs: () => systemClock.wallMs(),
     },
     certificateExpiries,

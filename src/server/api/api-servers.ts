@@ -165,6 +165,11 @@ export class ApiServers {
     return { ...reply, cutOff: cutOffCounts.reduce((sum, count) => sum + count, 0) };
   }
 
+  /** Sends the deny list to all servers, even those that start. Resolves when they enforce it. */
+  async setDenied(denied: readonly DeniedRecord[]): Promise<void> {
+    await Promise.allSettled(Array.from(this.#all, ({ calls }) => calls.setDenied(denied)));
+  }
+
   /** Finds what statements would access, without running them. @throws CodedError */
   async analyze(request: AuthorizeRequest): Promise<readonly AuthorizationResult[]> {
     const [server] = this.#running;

@@ -12,6 +12,7 @@ import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import type { UsersReply } from '#security/auth/auth-file-watcher.ts';
 import type { CertificateExpiry } from '#security/tls/certificate-expiry.ts';
+import { DeniedClients } from '#security/tls/deny-list.ts';
 import type { Expiries } from '#server/expiry-alarms.ts';
 import type { ApiServerStart, ViewPush } from './node-rpc.ts';
 
@@ -28,7 +29,7 @@ export interface RunningApiServer {
 /** The node sets both before `start`, and so before the first request. */
 export interface PushedState {
   peerExpiries: readonly CertificateExpiry[];
-  denied: readonly DeniedRecord[];
+  denied: DeniedClients;
 }
 
 /** No user can have this name, so none shares its reader. */
@@ -39,7 +40,7 @@ export type ApiService = ReturnType<typeof createApiService>;
 export const createApiService = (
   open: (start: ApiServerStart, pushed: PushedState) => Promise<RunningApiServer>,
 ) => {
-  const pushed: PushedState = { peerExpiries: [], denied: [] };
+  const pushed: PushedState = { peerExpiries: [], denied: new DeniedClients([]) };
   let running: RunningApiServer | undefined;
   const started = (): RunningApiServer => {
     invariant(running !== undefined, 'the node calls only an API server that has started');
@@ -57,7 +58,7 @@ export const createApiService = (
     setView: (view: ViewPush) => started().setView(view),
 
     setDenied: (list: readonly DeniedRecord[]): void => {
-      pushed.denied = list;
+      pushed.denied = new DeniedClients(list);
       running?.apiServer.sweepCertificates();
     },
 

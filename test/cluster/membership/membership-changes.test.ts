@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { CodedError } from '#base/errors.ts';
 import { nodeNameFrom, storeIdFrom } from '#base/identity/names.ts';
+import type { Report } from '#cluster/leadership/followers.ts';
 import { Leadership } from '#cluster/leadership/leadership.ts';
 import { Members } from '#cluster/membership/members.ts';
 import { MembershipChanges } from '#cluster/membership/membership-changes.ts';
@@ -104,10 +105,12 @@ const createLeader = (context: TestContext) => {
     clock: { monotonicMs: () => time.ms, wallMs: () => Date.now() },
     log: { info: () => undefined },
   };
+  const reports = new Map<string, Report>();
   const records = new RecordChanges(options);
   const changes = new MembershipChanges({
     ...options,
     records,
+    followers: { reportOf: (name) => reports.get(name) },
     leadership: new Leadership({
       ...options,
       ranking: rankingOf(raft),
@@ -135,6 +138,8 @@ const createLeader = (context: TestContext) => {
   assert.equal(raft.commitIndex, 2);
   return {
     raft,
+    members,
+    reports,
     changes,
     callsOf,
     time,
@@ -173,6 +178,22 @@ test('a committed change succeeds', async (context) => {
   const { acknowledge, removal } = await startRemoval(context);
   acknowledge(3);
   await removal;
+});
+
+test("REV-05 a user's cutoff follows the foremost clock of the voters, where the CA may run", async (context) => {
+  const { changes, members, reports, raft, acknowledge } = createLeader(context);
+  const report = { rank: 0, wallMs: 0, isFull: false, applyingMs: 0 };
+  reports.set('n2', { ...report, clockOffsetMs: 200_000 });
+  reports.set('n3', { ...report, clockOffsetMs: -200_000 });
+  reports.set('no-voter', { ...report, clockOffsetMs: 1e12 });
+  const startMs = Date.now();
+  const targets = [{ name: 'user:app', serial: '', issuer: '' }];
+  const denial = changes.request({ type: 'deny', targets, reason: '' });
+  while (raft.lastIndex < 3) await new Promise((resolve) => setImmediate(resolve));
+  acknowledge(3);
+  await denial;
+  const leaderMs = (members.committed.denied[0]?.deniedMs ?? 0) - 200_000;
+  assert.ok(startMs <= leaderMs && leaderMs <= Date.now());
 });
 
 test('a change overtaken by a snapshot has an unknown outcome, whether or not it is included', async (context) => {

@@ -10,6 +10,7 @@ import {
   withMember,
   withoutDenied,
   withoutMember,
+  withUsers,
 } from '#cluster/membership/membership-records.ts';
 import {
   decodeClusterRecord,
@@ -229,4 +230,56 @@ test('ID-04 a denied name cannot join with any token', () => {
     () => withMember(record, 'key of n2', memberOf('n2'), at),
     denied(/n2 is denied in this cluster/),
   );
+});
+
+const usersOf = (...names: string[]): string =>
+  JSON.stringify(
+    ['root', ...names].map((username) => ({ username, password: null, perms: ['all'] })),
+  );
+const setUsers = (record: ClusterRecord, names: string[], removedFromFile: string[] = []) =>
+  withUsers(
+    record,
+    { type: 'users', text: usersOf(...names), fileDigest: '', removedFromFile },
+    nowMs,
+  );
+const denyUsers = (record: ClusterRecord, names: string[], atMs = nowMs) => {
+  const targets = names.map((name) => ({ name: `user:${name}`, serial: '', issuer: '' }));
+  return withDenied(record, targets, { reason: '', nowMs: atMs });
+};
+const namesIn = ({ denied }: ClusterRecord) => denied.map(({ name }) => name.slice('user:'.length));
+
+test('REV-05 each denial or removal of a user moves its one entry forward, whatever the clock says', () => {
+  const first = denyUsers(setUsers(singleNode, ['app']), ['app', 'app'], nowMs - 5000);
+  const removed = setUsers(first, []);
+  const setBack = denyUsers(removed, ['app'], nowMs - 60_000);
+  assert.deepEqual(
+    [first, removed, setBack].flatMap(({ denied }) =>
+      denied.map(({ deniedMs }) => deniedMs - nowMs),
+    ),
+    [-5000, 0, 1],
+  );
+});
+
+test('REV-05 the change that first replicates the users denies those that it removes', () => {
+  const replicated = setUsers(singleNode, ['app'], ['gone']);
+  assert.deepEqual(namesIn(replicated), ['gone']);
+  assert.deepEqual(namesIn(setUsers(replicated, [], ['stale'])), ['gone', 'app']);
+});
+
+test('REV-08 only the entries of removed users make room, and those of reused names do so last', () => {
+  const many = Array.from({ length: deniedMax }, (_, n) => `u${n}`);
+  // An operator's entry stays one when its user is removed.
+  const before = denyUsers(setUsers(singleNode, [...many, 'late']), ['u0']);
+  const full = setUsers(setUsers(before, []), ['u1']);
+  assert.deepEqual(namesIn(full), many);
+  const next = denyUsers(full, ['u2', 'thief']);
+  assert.deepEqual(
+    many.filter((name) => !namesIn(next).includes(name)),
+    ['u3'],
+  );
+  const others = Array.from({ length: deniedMax - 3 }, (_, n) => `other${n}`);
+  const deliberate = denyUsers(next, others);
+  assert.deepEqual(namesIn(deliberate), ['u0', 'u2', 'thief', ...others]);
+  assert.throws(() => denyUsers(deliberate, ['more']), { code: 'queue_full' });
+  assert.equal(denyUsers(deliberate, ['thief']).denied.length, deniedMax);
 });

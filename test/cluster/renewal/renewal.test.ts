@@ -1,7 +1,7 @@
 // Both sides of renewal and rotation on real files, with direct calls in place of the network.
 
 import assert from 'node:assert/strict';
-import { createPublicKey, sign, X509Certificate } from 'node:crypto';
+import { createPrivateKey, createPublicKey, sign, X509Certificate } from 'node:crypto';
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
@@ -342,9 +342,15 @@ test('ROLL-03 a rotation that is not forced locks out no read replica', async (t
   assert.deepEqual(authority.state('peer').trusted, [1, 2]);
 });
 
-test("a forced rotation keeps the administrator's certificate valid", async (t) => {
+test("a forced rotation keeps the administrator's certificate valid, but not its key, which may be denied", async (t) => {
   const { root, node, rotate } = setUp(t, 1);
+  const readKey = () => createPrivateKey(readFileSync(join(root, 'admin.key')));
+  const oldKey = readKey();
   await rotate({ force: true });
   const admin = new X509Certificate(readFileSync(join(root, 'admin.crt')));
+  assert.deepEqual(
+    [admin.checkPrivateKey(oldKey), admin.checkPrivateKey(readKey())],
+    [false, true],
+  );
   assert.ok(isStillTrusted([admin], node('n1').read('client-ca.crt')));
 });

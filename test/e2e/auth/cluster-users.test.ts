@@ -1,9 +1,10 @@
 // Replicated users on three nodes made by `init` and `join`. The tests build on each other.
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
+import { idOfToken } from '#security/auth/credentials.ts';
 import { hashPassword } from '#security/auth/hash-password.ts';
 import { eventually, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
@@ -89,6 +90,49 @@ test('USR-02 an edit of the local copy raises an alarm until it is applied', asy
   await runUserCommand(1, 'apply', authPath(1));
   assert.equal(await readStatus(2, basic('eve')), 200);
   await waitForAlarm(1, 'auth_file_ignored', false);
+});
+
+test('USR-02 later changes neither erase an edit nor end its alarm, and the edit restores nothing unnoticed', async () => {
+  const addToken = async () => (await runUserCommand(0, 'token', 'add', 'app')).stdout.trim();
+  const stolen = await addToken();
+  const edited = JSON.stringify(usersAt(1).slice(0, -1));
+  assert.doesNotMatch(edited, /"eve"/);
+  writeFileSync(authPath(1), edited);
+  await waitForAlarm(1, 'auth_file_ignored', true);
+  // Another edit is half done, and the node has had no time to see it.
+  writeFileSync(authPath(2), '[{"username":');
+  await runUserCommand(0, 'token', 'revoke', stolen);
+  await nodes[1]?.stop();
+  start(1);
+  await waitUntilReady(1);
+  await addToken();
+  for (const [at, text] of [
+    [1, edited],
+    [2, '[{"username":'],
+  ] as const) {
+    assert.equal(readFileSync(authPath(at), 'utf8'), text);
+    assert.match((await cluster.request(at, '/status')).text, /auth_file_ignored/);
+  }
+
+  const refused = await run(1, 'user', 'apply', authPath(1));
+  assert.equal(refused.code, 5);
+  assert.match(refused.stderr, new RegExp(`added tokens and signers: ${idOfToken(stolen)}`));
+  assert.equal(await readStatus(1, `Bearer ${stolen}`), 401);
+  const current = join(cluster.directory, 'current.json');
+  writeFileSync(current, (await runUserCommand(0, 'export')).stdout);
+  const { stderr } = await runUserCommand(1, 'apply', authPath(1), '--force');
+  assert.match(
+    stderr,
+    new RegExp(`added tokens and signers: ${idOfToken(stolen)}\\nremoved users: eve`),
+  );
+  assert.equal(await readStatus(1, basic('eve')), 401);
+  await waitForAlarm(1, 'auth_file_ignored', false);
+  await runUserCommand(0, 'apply', current);
+
+  rmSync(authPath(2));
+  await waitForAlarm(2, 'auth_file_ignored', false);
+  assert.ok(existsSync(authPath(2)));
+  assert.deepEqual(usersAt(2), usersAt(0));
 });
 
 test('USR-01 a revocation holds at once on running nodes, and on a returning node once it is ready', async () => {

@@ -132,6 +132,7 @@ test('AUD-11 by the guide, a thief is found, locked out and undone', requires('j
     await shell(`stockade user add app --no-password --perms query,execute,transaction \
     --read customer,orders --write customer,orders; stockade user token add app`)
   ).trim();
+  await follow('Lock out a stolen certificate');
   await follow('Prepare');
   const originalRows = `SELECT id, customer, cents, edits FROM orders WHERE customer <> 2
     UNION ALL SELECT id, name, 0, 0 FROM customer`;

@@ -8,7 +8,8 @@ import { createInterface } from 'node:readline';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
 import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { clients, install } from './install.ts';
+import { packClient } from '../../tools/package/client-package.mjs';
+import { clients, install, installWithPrisma } from './install.ts';
 
 const example = join(import.meta.dirname, '../../docs/examples/drizzle');
 const run = promisify(execFile);
@@ -21,7 +22,7 @@ const node = (cwd: string, ...args: readonly string[]) =>
   run(process.execPath, args, { cwd, env, timeout });
 
 before(async () => {
-  await Promise.all([install(clients), install(example)]);
+  await Promise.all([installWithPrisma(), install(example)]);
   // The budget that the manual names for small applications, for each of three nodes.
   cluster = await Cluster.startSteady([`--memory-bytes=${3 * 512 * 2 ** 20}`]);
   const urls = cluster.file.nodes.map(({ url }) => url);
@@ -30,11 +31,9 @@ before(async () => {
     ...process.env,
     NODE_EXTRA_CA_CERTS: cluster.file.ca,
     DATABASE_URL: urls[follower],
-    DATABASE_NODES: urls.join(' '),
+    DATABASE_URLS: urls.join(),
+    DATABASE_CA: cluster.file.ca,
     DATABASE_TOKEN: readFileSync(join(cluster.directory, 'application.token'), 'utf8').trim(),
-    // `prisma generate` would otherwise check for updates and download an engine it does not use.
-    CHECKPOINT_DISABLE: '1',
-    PRISMA_SCHEMA_ENGINE_BINARY: process.execPath,
   };
 });
 
@@ -48,7 +47,6 @@ test('stockade up keeps the application token private, and prints how to use it'
 
 for (const name of ['libsql', 'drizzle', 'kysely', 'prisma']) {
   test(`${name} has exact values, transactions and errors`, async () => {
-    if (name === 'prisma') await node(clients, 'node_modules/prisma/build/index.js', 'generate');
     await node(clients, `${name}.mjs`);
   });
 }
@@ -76,9 +74,11 @@ test('vector functions agree with libSQL on a local file', async () => {
 test("the guide's application runs, and drizzle-kit rebuilds a table without losing child rows", async () => {
   const copy = join(cluster.directory, '../example');
   cpSync(example, copy, { recursive: true, filter: (path) => !path.endsWith('node_modules') });
-  symlinkSync(join(example, 'node_modules'), join(copy, 'node_modules'));
+  // Node.js also looks in the node_modules of the directory above.
+  symlinkSync(join(example, 'node_modules'), join(copy, '../node_modules'));
+  packClient(join(copy, 'node_modules/stockadedb-client'), copy);
   const kit = (...args: readonly string[]) =>
-    node(copy, 'node_modules/drizzle-kit/bin.cjs', ...args);
+    node(copy, '../node_modules/drizzle-kit/bin.cjs', ...args);
   await kit('migrate');
   assert.match(
     (await node(copy, 'main.js')).stdout,

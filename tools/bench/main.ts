@@ -25,6 +25,7 @@ import {
   stockadeSubject,
 } from './application.ts';
 import { type Bar, chartOf } from './chart.ts';
+import { type ClientOptions, compareClients } from './clients.ts';
 import { type BenchCluster, servers, startRqlite, startStockade } from './clusters.ts';
 import { type ImportOptions, imports } from './imports.ts';
 import { migrations } from './migrations.ts';
@@ -375,6 +376,13 @@ const users = async ({ seconds, only }: Pick<Options, 'seconds' | 'only'>): Prom
   }
 };
 
+const client = async (options: ClientOptions): Promise<void> => {
+  const results = compareClients(await startNodes(3), join(directory, 'stockade'), options);
+  printHeadings('Workload', 'Alone, per s', 'CPU (µs)', 'With ours, per s', 'CPU (µs)', 'Ratio');
+  for await (const { name, alone, ours, ratio } of results)
+    printRow(name, alone.rate, alone.cpuUs, ours.rate, ours.cpuUs, ratio.toFixed(2));
+};
+
 const vectors = async ({ libsqlRows }: { readonly libsqlRows: number }): Promise<void> => {
   const results = await measureVectors(await start(3), directory, libsqlRows);
   printHeadings('Ten nearest', 'Vectors', 'Load (s)', 'Search (ms)');
@@ -411,6 +419,13 @@ program
   .option('--warm-up <seconds>', 'length of an earlier run of each workload', Number, 10)
   .option('--accounts <n>', 'rows of the largest table', Number, 1_000_000)
   .action(application);
+program
+  .command('client')
+  .description('@libsql/client with stockadedb-client, beside the same alone, on three nodes')
+  .option('--only <regex>', 'of reads, transactions and inserts, run those that match', '')
+  .option('--seconds <n>', 'length of each run', Number, 3)
+  .option('--rounds <n>', 'runs of each workload, of which the median counts', Number, 5)
+  .action(client);
 program
   .command('allocation')
   .description('bytes and CPU time for a request in three nodes, and the functions that take most')

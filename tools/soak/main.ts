@@ -13,6 +13,7 @@ import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { messageOf } from '#base/errors.ts';
 import { formatTable } from '#base/text/table.ts';
 import { FileFaults } from '#test/e2e/support/file-faults.ts';
+import { createEntriesSql, selectEntriesSql, Traffic } from '#test/orms/traffic.ts';
 import { currentPrograms } from '../bundle.mjs';
 import { AvailabilityProbe, pauseSecondsMax } from './availability.ts';
 import { createFiller, fillCaches } from './caches.ts';
@@ -30,7 +31,7 @@ import { Nodes, waitUntil } from './nodes.ts';
 import { ResourceSampler } from './resource-samples.ts';
 import { seededRandom } from './seeded-random.ts';
 import { slowFaults } from './slow-faults.ts';
-import { startTransfers } from './transfers.ts';
+import { newLogin, startTransfers } from './transfers.ts';
 import { requireSameContent, waitUntilSettled } from './verify.ts';
 
 const diskBytes = 900 * 1024 * 1024;
@@ -168,6 +169,9 @@ const soak = async (nodes: Nodes): Promise<void> => {
   const transfers = await startTransfers(nodes);
   cleanUp.defer(transfers.stop);
   await transfers.waitForCommit();
+  await nodes.request(0, '/db/execute', { body: JSON.stringify([createEntriesSql]) });
+  const traffic = new Traffic({ ...(await newLogin(nodes)), orms: ['drizzle'], pauseMs: 1000 });
+  cleanUp.defer(() => traffic.stop());
 
   const sampler = new ResourceSampler(nodes, archive);
   const certificates = new Set<string>();
@@ -200,7 +204,11 @@ const soak = async (nodes: Nodes): Promise<void> => {
       sparesFirst,
     };
     await injectFault(fault, context, probe, () =>
-      Promise.all([load.waitForWrites(writesBetween), transfers.waitForCommit()]),
+      Promise.all([
+        load.waitForWrites(writesBetween),
+        transfers.waitForCommit(),
+        waitUntil('the client with failover is served', traffic.progress()),
+      ]),
     );
   }
   await cleanUp.disposeAsync();
@@ -209,6 +217,7 @@ const soak = async (nodes: Nodes): Promise<void> => {
   process.stdout.write(
     `\n${describeResults()}\n` +
       `${describeGrowth(sampler.judged)}\n${load.describe()}transfers: ${outcomes.join(', ')}\n` +
+      `with failover: ${traffic.describe()}\n` +
       `n1 had ${certificates.size} peer certificates\n\n`,
   );
   if (minutes >= flatMinutesMin) for (const leak of findLeaks(sampler.judged)) reportFinding(leak);
@@ -220,6 +229,7 @@ const soak = async (nodes: Nodes): Promise<void> => {
       ...alarms,
       ...(await load.verify(index)),
       ...(await transfers.verify(index)),
+      ...traffic.faultsIn(await nodes.query(index, selectEntriesSql)),
     ])
       reportFinding(`n${index + 1}: ${fault}`);
   }

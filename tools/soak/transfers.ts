@@ -12,17 +12,26 @@ const auditSql = `SELECT sum(balance), sum(balance != 1000
   + (SELECT total(amount) FROM payment WHERE receiver = wallet.id)
   - (SELECT total(amount) FROM payment WHERE sender = wallet.id)) FROM wallet`;
 
-export const startTransfers = async (nodes: Nodes) => {
+/** What an application needs to connect as the administrator. `ca` is a path. */
+export const newLogin = async (nodes: Nodes) => {
   const first = nodes.directoryOf(0);
   const output = await nodes.stockade('user', 'token', 'add', 'admin', '--data', first);
-  const urls = nodes.all.map((index) => nodes.urlOf(index));
+  return {
+    urls: nodes.all.map((index) => nodes.urlOf(index)),
+    token: /^stk_\S+/m.exec(output)?.[0] ?? '',
+    ca: join(first, 'certs', 'client-ca.crt'),
+  };
+};
+
+export const startTransfers = async (nodes: Nodes) => {
+  const { urls, token, ca } = await newLogin(nodes);
   const child = spawn(process.execPath, [join(clients, 'bank.mjs')], {
     stdio: ['pipe', 'pipe', 'inherit'],
     env: {
-      NODE_EXTRA_CA_CERTS: join(first, 'certs', 'client-ca.crt'),
+      NODE_EXTRA_CA_CERTS: ca,
       DATABASE_URL: urls[0],
-      DATABASE_NODES: urls.join(' '),
-      DATABASE_TOKEN: /^stk_\S+/m.exec(output)?.[0],
+      DATABASE_URLS: urls.join(),
+      DATABASE_TOKEN: token,
       PAUSE_MS: '1000',
     },
   });

@@ -1,14 +1,26 @@
 // Opens two accounts and moves money between them in a transaction. See ../../guides/orms.md.
 import { eq, sql } from 'drizzle-orm';
 import { drizzle } from 'drizzle-orm/libsql';
+import { connection } from 'stockadedb-client';
 import { accounts, transfers } from './schema.js';
 
-const db = drizzle({
-  connection: { url: process.env.DATABASE_URL, authToken: process.env.DATABASE_TOKEN },
-});
+const { DATABASE_URLS: urls, DATABASE_TOKEN: token, DATABASE_CA: ca } = process.env;
+const db = drizzle({ connection: connection({ urls, token, ca }) });
+
+// A transaction that is open when the leader fails has committed nothing, so run it again.
+const transaction = async (work) => {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await db.transaction(work);
+    } catch (error) {
+      const code = error.code ?? error.cause?.code;
+      if (!/^TRANSACTION_(CLOSED|TIMEOUT)$/.test(code) || attempt === 3) throw error;
+    }
+  }
+};
 
 const transfer = (sender, receiver, amount) =>
-  db.transaction(async (tx) => {
+  transaction(async (tx) => {
     const add = (id, change) =>
       tx
         .update(accounts)

@@ -1,5 +1,5 @@
 // The client configuration that all checks share. Its `fetch` acts as a round-robin load balancer.
-const nodes = process.env.DATABASE_NODES.split(' ');
+const nodes = process.env.DATABASE_URLS.split(',');
 let turn = 0;
 
 const balancedFetch = async (request) => {

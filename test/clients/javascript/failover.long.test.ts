@@ -1,0 +1,203 @@
+// Real ORMs and the client on three nodes, through each kind of fault, and through an upgrade.
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import { requiresCommit, requiresThat } from '#test/e2e/infrastructure/programs.ts';
+import { eventually } from '#test/e2e/support/cluster.ts';
+import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
+import { canIdentifyPeers, PeerProxy } from '#test/e2e/support/peer-proxy.ts';
+import { processTreeOf, sendSignal } from '#test/e2e/support/process-tree.ts';
+import { routeThroughProxy } from '#test/e2e/support/proxied-cluster.ts';
+import { installWithPrisma } from '#test/orms/install.ts';
+import { createEntriesSql, selectEntriesSql, Traffic } from '#test/orms/traffic.ts';
+import { isFullSize } from '#test/support/full-size.ts';
+import { allNodes, Nodes } from './nodes.ts';
+import { connect, optionsOf } from './support.ts';
+
+const needsProxy = requiresThat(canIdentifyPeers, 'the proxy needs Linux');
+const needsRelease = needsProxy.skip ? needsProxy : requiresCommit(previousRelease);
+
+/** The number of the application on `Scene.network`. */
+const application = 3;
+
+interface Scene {
+  readonly nodes: Nodes;
+  /** Between the nodes. */
+  readonly links: PeerProxy;
+  /** Between the application and the nodes. */
+  readonly network: PeerProxy;
+  readonly traffic: Traffic;
+}
+
+const startScene = async (t: TestContext, program?: string): Promise<Scene> => {
+  await installWithPrisma();
+  const nodes = await Nodes.prepare(t);
+  const { cluster } = nodes;
+  const links = await routeThroughProxy(cluster);
+  t.after(() => links.close());
+  await nodes.start(allNodes, program);
+  await cluster.execute(0, [createEntriesSql]);
+  const ports = allNodes.map((at) => cluster.portBase + 10 * at);
+  const network = await PeerProxy.listen(ports, () => [0, 0, 0, traffic.pid]);
+  const traffic: Traffic = new Traffic({
+    ...optionsOf(cluster),
+    urls: allNodes.map((at) => `https://127.0.0.1:${network.portOf(at)}`),
+    orms: ['drizzle', 'kysely', 'prisma'],
+    pauseMs: isFullSize ? 100 : 250,
+  });
+  t.after(() => traffic.kill());
+  t.after(() => network.close());
+  await waitForProgress(traffic);
+  return { nodes, links, network, traffic };
+};
+
+const waitForProgress = (traffic: Traffic) =>
+  eventually('each ORM succeeds in each way', traffic.progress());
+
+const isolate = (proxy: PeerProxy, at: number, others: readonly number[]): void => {
+  for (const other of others) {
+    proxy.stall(at, other);
+    proxy.stall(other, at);
+  }
+};
+
+/** Holds all responses until a write is stored that its caller does not know of, and drops them. */
+const cutResponses = async ({ nodes, network, traffic }: Scene): Promise<void> => {
+  for (const at of allNodes) network.stall(at, application);
+  let polls = 0;
+  await eventually('a response to a write is held', async () => {
+    const [newest] = await nodes.cluster.query(
+      0,
+      'SELECT call FROM Entry ORDER BY id DESC LIMIT 1',
+    );
+    const isUnreported = !traffic.calls.some(({ call }) => call === newest?.[0]);
+    // All loops may be waiting for something else, such as the writer or a handshake.
+    return isUnreported || ++polls === 20;
+  });
+  network.resetRandomly(1);
+  network.heal();
+};
+
+/** A fault lasts until the application has got past it, so that it cannot just be waited out. */
+const faults: Readonly<Record<string, (scene: Scene, leader: number) => Promise<unknown>>> = {
+  'the leader is killed': async ({ nodes, traffic }, leader) => {
+    await nodes.stop(leader, 'SIGKILL');
+    await waitForProgress(traffic);
+    await nodes.start([leader]);
+  },
+  'the leader is stopped': async ({ nodes, traffic }, leader) => {
+    const pids = processTreeOf(nodes.processOf(leader).pid);
+    for (const pid of pids) sendSignal(pid, 'SIGSTOP');
+    await waitForProgress(traffic).finally(() => {
+      for (const pid of pids) sendSignal(pid, 'SIGCONT');
+    });
+  },
+  'the leader is cut off from its peers': ({ links, traffic }, leader) => {
+    isolate(links, leader, allNodes);
+    return waitForProgress(traffic);
+  },
+  'the leader is cut off from the application': ({ network, traffic }, leader) => {
+    isolate(network, leader, [application]);
+    return waitForProgress(traffic);
+  },
+  'responses are cut off': cutResponses,
+  'each node is restarted': async ({ nodes }) => {
+    for (const at of allNodes) {
+      await nodes.stop(at, 'SIGTERM');
+      await nodes.start([at]);
+    }
+  },
+};
+
+/** Stops the traffic, and compares what it was told with each replica. */
+const assertTruthful = async ({ nodes, traffic }: Scene): Promise<void> => {
+  await traffic.stop();
+  for (const at of allNodes)
+    assert.deepEqual(traffic.faultsIn(await nodes.cluster.queryReplica(at, selectEntriesSql)), []);
+};
+
+/** The failures other than those of a transaction that can be run again. */
+const unexpectedOf = (calls: Traffic['calls']): Traffic['calls'] =>
+  calls.filter(
+    ({ way, code }) =>
+      code !== undefined && !(way === 'transaction' && /^TRANSACTION_(CLOSED|TIMEOUT)$/.test(code)),
+  );
+
+test('only open transactions fail, and each write happens once', needsProxy, async (t) => {
+  const scene = await startScene(t);
+  const { nodes, links, network, traffic } = scene;
+  for (let round = 0; round < (isFullSize ? 5 : 1); round++) {
+    for (const [name, inject] of Object.entries(faults)) {
+      const { length } = traffic.calls;
+      await inject(scene, (await nodes.cluster.waitForLeader()).at);
+      links.heal();
+      network.heal();
+      await nodes.waitUntilReady(allNodes);
+      await waitForProgress(traffic);
+      const longestMs = Math.max(...traffic.calls.slice(length).map(({ ms }) => ms));
+      t.diagnostic(`${name}: the longest call took ${longestMs} ms`);
+    }
+  }
+  await assertTruthful(scene);
+  t.diagnostic(traffic.describe());
+  assert.deepEqual(unexpectedOf(traffic.calls), []);
+});
+
+test('at the full rate of writes, each gets its 600 bytes through a failover', async (t) => {
+  const nodes = await Nodes.prepare(t);
+  const { cluster } = nodes;
+  await nodes.start(allNodes);
+  const loops = 64;
+  const db = connect({ ...optionsOf(cluster), concurrency: loops });
+  await db.execute('CREATE TABLE t (id INTEGER PRIMARY KEY, call INT, drawn TEXT)');
+  const sql = 'INSERT INTO t VALUES (NULL, ?, hex(randomblob(300))) RETURNING *';
+  const results: unknown[][] = [];
+  let calls = 0;
+  let callsMax = Infinity;
+  const write = async (): Promise<void> => {
+    while (calls < callsMax) {
+      const { rows } = await db.execute({ sql, args: [calls++] });
+      results.push(Object.values(rows[0] ?? {}));
+    }
+  };
+  const writing = Promise.all(Array.from({ length: loops }, write));
+  t.after(() => {
+    callsMax = 0;
+  });
+  // At full size, the results exceed what the cluster keeps for one user.
+  for (let goal = 500; goal <= (isFullSize ? 60_000 : 500); goal += 500)
+    await Promise.race([writing, eventually('writes succeed', async () => results.length > goal)]);
+  const { at: leader } = await cluster.waitForLeader();
+  await nodes.stop(leader, 'SIGKILL');
+  callsMax = calls + 200;
+  await writing;
+
+  assert.deepEqual(
+    await cluster.query((leader + 1) % 3, 'SELECT * FROM t ORDER BY id', 'strong'),
+    results.toSorted(([one], [other]) => Number(one) - Number(other)),
+  );
+});
+
+test('in a rolling upgrade nothing is doubled or misreported', needsRelease, async (t) => {
+  const scene = await startScene(t, programOfCommit(previousRelease));
+  const { nodes, traffic } = scene;
+  const loseResponses = async (): Promise<void> => {
+    await cutResponses(scene);
+    await waitForProgress(traffic);
+  };
+  await loseResponses();
+  // The first two lead once they are new, and then hand over to an old node, which stops as leader.
+  for (const at of allNodes) {
+    await nodes.stop(at, 'SIGTERM');
+    await nodes.start([at]);
+    for (const leader of at < 2 ? [at, at + 1] : []) {
+      await nodes.cluster.transferTo(leader);
+      await loseResponses();
+    }
+  }
+  await waitForProgress(traffic);
+  t.diagnostic(`during the upgrade: ${traffic.describe()}`);
+  const { length } = traffic.calls;
+  await loseResponses();
+  await assertTruthful(scene);
+  assert.deepEqual(unexpectedOf(traffic.calls.slice(length)), []);
+});

@@ -541,13 +541,15 @@ export class Stream {
     if (results === foreignKeyViolation)
       return [emptyOutput, ...statements.map(() => emptyOutput), results];
     if (results instanceof Failure) return [results];
-    // A statement whose rows cannot be delivered has still succeeded. Stopping there would
+    // `@libsql/client` handles only the first error of a batch. Another would be an unhandled
+    // rejection, which ends the application's process.
+    const [first, ...others] = results;
+    if (first instanceof Failure && first.code === resultLostCode)
+      return [emptyOutput, first, ...others.map(() => emptyOutput), emptyOutput];
+    // A statement whose rows are too large to deliver has still succeeded. Stopping there would
     // report a rollback of a transaction that has committed.
     const failedIndex = results.findIndex(
-      (result) =>
-        result instanceof Failure &&
-        result.code !== tooLarge.code &&
-        result.code !== resultLostCode,
+      (result) => result instanceof Failure && result.code !== tooLarge.code,
     );
     return failedIndex < 0
       ? [emptyOutput, ...results, emptyOutput]

@@ -187,6 +187,12 @@ test('a repeat whose result was too long to keep says that the write was applied
   const write = withCut(relay, () => db.execute(`${insert('long')}, zeroblob(100000)`));
   await assert.rejects(write, { code: 'RESULT_LOST', message: /applied/ });
   assert.equal((await stored('long')).length, 1);
+
+  // An error for each statement would end this process, by an unhandled rejection.
+  const statements = [insert('long'), 'SELECT zeroblob(100000)', insert('long')];
+  const batch = withCut(relay, () => db.batch(statements));
+  await assert.rejects(batch, { code: 'RESULT_LOST', message: /applied/ });
+  assert.equal((await stored('long')).length, 3);
 });
 
 test('a transaction survives the loss of its first and last response, and of no other', async () => {

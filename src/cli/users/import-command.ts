@@ -93,20 +93,21 @@ const readIfPresent = (path: string): string | undefined =>
 
 /**
  * A node stops updating its copy of replicated users once that is edited, so the copy can hold what
- * was revoked since. So can one that an editor had open meanwhile, which only its tokens betray.
+ * was revoked since, and lack what was added. A copy that an editor had open meanwhile is betrayed
+ * only by a token that it restores.
  *
  * @param current the users in force, as the text of an auth file
  * @throws CodedError `safety_check`
  */
-const requireNothingRestored = (change: AuthReload, data: string, current: string): void => {
+export const requireCurrentCopy = (change: AuthReload, data: string, current: string): void => {
   const copiedDigest = readIfPresent(join(data, replicatedUsersMarker));
   if (copiedDigest === undefined) return;
   if (copiedDigest === usersDigest(current) && change.issued.length === 0) return;
-  const lines = describeChange(change, gains);
+  const lines = describeChange(change, [...gains, ...losses]);
   if (lines.length === 0) return;
   throw new CodedError(
     'safety_check',
-    `the file may be older than the users of the cluster, and restore revoked access (${lines.join('; ')})`,
+    `the file may be older than the users of the cluster, and undo later changes (${lines.join('; ')})`,
     {
       hint: 'Nothing was changed. Repeat your edit on the output of `stockade user export`, apply that, and delete the auth file. If you intend all of these changes, add --force.',
     },
@@ -116,7 +117,7 @@ const requireNothingRestored = (change: AuthReload, data: string, current: strin
 const applyCommand = userCommand('apply')
   .description('replace all users and tokens with those of an auth file')
   .argument('<FILE>', 'the auth file')
-  .option('--force', "apply the node's own auth file even if that may restore revoked access")
+  .option('--force', "apply the node's own auth file even if that may undo later changes")
   .addHelpText('after', '\nExample: stockade user apply auth.json')
   .action(async (source, options) => {
     const text = readPublicText(source, systemEffects.files);
@@ -127,7 +128,7 @@ const applyCommand = userCommand('apply')
     const current = store.exists ? JSON.stringify(store.read()) : text;
     const change = diffUsers(parseAuthFile(current, lenientRules), users);
     if (!options.force && store.node !== undefined && text === readIfPresent(path))
-      requireNothingRestored(change, store.node, current);
+      requireCurrentCopy(change, store.node, current);
     await store.replace(parseUsers(text));
     const lines = describeChange(change, [...gains, ...losses]);
     printNotes([`${store.name} now has the ${users.size} users of ${source}`, ...lines]);

@@ -12,7 +12,12 @@ import { indexLiteralsOf } from '#db/authorizer/authorizer.ts';
 import { literalsOf, parameterize } from '#db/sql/parameterize.ts';
 import { parseUserText } from '#db/sql/statement-text.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from '#db/sql/tokenizer.ts';
-import { type Engine, type EngineStatement, openEngine } from '#db/sqlite/connection.ts';
+import {
+  type Engine,
+  type EngineStatement,
+  openEngine,
+  sqlErrorFrom,
+} from '#db/sqlite/connection.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
 import type { WritePlan } from '#protocol/backend.ts';
 import type { Statement, Value } from '#protocol/command.ts';
@@ -49,6 +54,11 @@ export const planWrite = (
   const literals = new Set([...indexLiteralsOf(objects), ...script.flatMap(literalsIfIndex)]);
   const parts = new Parts();
   const texts = new Set<string>();
+  const withParameters = (original: string) => {
+    const result = parameterize(original, literals);
+    const isValid = result && (texts.has(result.text) || allowsParameters(engine, result.text));
+    return isValid ? result : undefined;
+  };
   const lines: number[] = [];
   let lastChange = 0;
   let characters = 0;
@@ -56,7 +66,7 @@ export const planWrite = (
   for (const { text: original, line } of statementsOfWrite(script, options)) {
     const { text = original, values = nullsFor(original) } = needsLiterals(original)
       ? {}
-      : (rows.parameterize(original) ?? parameterize(original, literals) ?? {});
+      : (rows.parameterize(original) ?? withParameters(original) ?? {});
     if (!texts.has(text)) characters += text.length;
     texts.add(text);
     for (const value of values) weight += value instanceof Uint8Array ? blobWeight : 1;
@@ -108,6 +118,22 @@ const needsLiterals = (text: string): boolean => {
   const head = tokens.slice(0, tokens.findIndex(({ kind }) => kind === 'close') + 1);
   const names = head.map((token) => nameOf(text, token)).filter((name) => name !== '');
   return names.includes('rank') && new Set(names).size < names.length;
+};
+
+/**
+ * False if a parameter has replaced what must be a literal, as in `CAST(a AS VARCHAR(20))`. The
+ * engine has no tables, so it finds only errors of syntax, and would miss that of `likelihood()`.
+ */
+const allowsParameters = (engine: Engine, text: string): boolean => {
+  if (/\blikelihood\b/i.test(text)) return false;
+  try {
+    engine.prepare(text);
+    return true;
+  } catch (thrown) {
+    const error = sqlErrorFrom(thrown);
+    if (error === undefined) throw thrown;
+    return !error.message.endsWith('syntax error');
+  }
 };
 
 const literalsIfIndex = ({ text }: ScriptStatement): readonly string[] =>

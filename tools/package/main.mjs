@@ -1,8 +1,8 @@
-// Builds what a release consists of: the JavaScript client, the npm package for developers, and
-// archives for servers.
+// Builds what a release consists of: the clients for JavaScript and Python, the npm package for
+// developers, and archives for servers.
 //
-//   npm run package                     writes two .tgz files to build, and build/archives
-//   npm run package -- --only npm       one of client, npm, x64 and arm64; may be repeated
+//   npm run package                     writes two .tgz files and a wheel to build, and archives
+//   npm run package -- --only npm       one of client, python, npm, x64 and arm64; may be repeated
 //   npm run package -- --output DIR     writes to DIR instead of build
 import { cpSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -12,10 +12,11 @@ import { fail } from '../launcher/platform.mjs';
 import { packClient } from './client-package.mjs';
 import { buildCommonFiles } from './common-files.mjs';
 import { packNpmPackage } from './npm-package.mjs';
+import { packWheel } from './python-wheel.mjs';
 import { packServerArchive } from './server-archive.mjs';
 
-/** @type {('client' | 'npm' | 'x64' | 'arm64')[]} */
-const targets = ['client', 'npm', 'x64', 'arm64'];
+/** @type {('client' | 'python' | 'npm' | 'x64' | 'arm64')[]} */
+const targets = ['client', 'python', 'npm', 'x64', 'arm64'];
 
 const { values: options } = parseArgs({
   options: {
@@ -53,7 +54,8 @@ const packServers = async (servers) => {
 try {
   if (selected.includes('client'))
     process.stdout.write(`${packClient(join(staging, 'client'), output)}\n`);
-  const servers = selected.filter((target) => target !== 'client');
+  if (selected.includes('python')) process.stdout.write(`${packWheel(output)}\n`);
+  const servers = selected.filter((target) => target !== 'client' && target !== 'python');
   if (servers.length > 0) await packServers(servers);
 } finally {
   rmSync(staging, { recursive: true, force: true });

@@ -126,6 +126,5 @@ export const slowTests = [
   'server/maintenance',
   'server/recovery/recover',
   'tools/bundle',
-  'tools/load-sql',
   'tools/test-runner',
 ];

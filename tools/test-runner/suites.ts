@@ -28,6 +28,7 @@ const systemTests = [
 /** Tests that assert on deadlines or on who leads. A node that gets no CPU loses its leadership. */
 const timeSensitiveTests = [
   'clients/javascript/failover',
+  'clients/python/failover',
   'e2e/api/forwarding',
   'e2e/backup/silent-leader',
   'e2e/bootstrap/first-election',

@@ -1,0 +1,198 @@
+"""The cursor of DB-API 2.0, with the implicit transactions and the counters of `sqlite3`."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import sqlite3
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any
+
+from .errors import RetryableError, error_from
+from .session import Session, is_control
+from .statement import Json, Parameters, Statement, decode, split_script
+
+if TYPE_CHECKING:
+    from .connection import Connection
+
+#: A batch ends at one of these, which are well within the server's limits on a request.
+_BATCH_STATEMENTS_MAX = 500
+_BATCH_CHARACTERS_MAX = 1_000_000
+
+_Step = tuple[Statement, Json]
+
+
+class Cursor:
+    """As `sqlite3.Cursor`. All rows of a result are read when its statement runs."""
+
+    def __init__(self, connection: Connection) -> None:
+        self.connection = connection
+        self.row_factory: Any = connection.row_factory
+        self.arraysize = 1
+        self.description: tuple[tuple[Any, ...], ...] | None = None
+        self.rowcount = -1
+        self.lastrowid: int | None = None
+        #: None once the cursor is closed.
+        self._rows: Iterator[list[Json]] | None = iter(())
+
+    def execute(self, sql: str, parameters: Parameters = (), /) -> Cursor:
+        """Runs one statement. INSERT, UPDATE, DELETE and REPLACE first begin a transaction."""
+        with self._in_use() as session:
+            statement = Statement(sql)
+            if is_control(statement):
+                statement.bind(parameters)
+                session.control(statement)
+            elif statement.verb:
+                with self._implicit_transaction(session, statement):
+                    [result] = session.run([(statement, statement.bind(parameters))])
+                self.description = (
+                    tuple((col["name"], *[None] * 6) for col in result["cols"]) or None
+                )
+                self.rowcount = result["affected_row_count"] if statement.changes_rows else -1
+                self._rows = iter(result["rows"])
+            self.lastrowid = session.last_rowid
+        return self
+
+    def executemany(self, sql: str, parameters: Iterable[Parameters], /) -> Cursor:
+        """Runs a write once for each set of parameters. One request carries many of them."""
+        with self._in_use() as session:
+            statement = Statement(sql)
+            if not statement.changes_rows and statement.verb != "WITH":
+                raise sqlite3.ProgrammingError("executemany() can only execute DML statements.")
+            count = 0
+            with self._implicit_transaction(session, statement), _several_requests(session):
+                for batch in _batches((statement, statement.bind(one)) for one in parameters):
+                    count += sum(result["affected_row_count"] for result in session.run(batch))
+            self.rowcount = count if statement.changes_rows else -1
+        return self
+
+    def executescript(self, script: str, /) -> Cursor:
+        """Commits, and runs the statements up to the first error. It begins no transaction."""
+        statements = filter(lambda one: one.verb, map(Statement, split_script(script)))
+        with self._in_use() as session, _several_requests(session):
+            session.commit()
+            for are_control, group in itertools.groupby(statements, is_control):
+                if are_control:
+                    for statement in group:
+                        session.control(statement)
+                else:
+                    for batch in _batches((one, {"sql": one.text}) for one in group):
+                        session.run(batch)
+        return self
+
+    def fetchone(self) -> Any:
+        return next(self, None)
+
+    def fetchmany(self, size: int | None = None) -> list[Any]:
+        return list(itertools.islice(self, self.arraysize if size is None else size))
+
+    def fetchall(self) -> list[Any]:
+        return list(self)
+
+    def __iter__(self) -> Cursor:
+        return self
+
+    def __next__(self) -> Any:
+        row = tuple(map(decode, next(self._open_rows())))
+        # `sqlite3.Row` accepts only its own cursors.
+        factory = Row if self.row_factory is sqlite3.Row else self.row_factory
+        return row if factory is None else factory(self, row)
+
+    def close(self) -> None:
+        self._rows = None
+
+    def setinputsizes(self, sizes: object, /) -> None:
+        """Does nothing, as DB-API 2.0 allows."""
+
+    def setoutputsize(self, size: object, column: object = None, /) -> None:
+        """Does nothing, as DB-API 2.0 allows."""
+
+    def _open_rows(self) -> Iterator[list[Json]]:
+        self.connection._open_session()
+        if self._rows is None:
+            raise sqlite3.ProgrammingError("Cannot operate on a closed cursor.")
+        return self._rows
+
+    def _in_use(self) -> contextlib.AbstractContextManager[Session]:
+        """Forgets the last result, and takes the connection for one call."""
+        self._open_rows()
+        self.description, self.rowcount, self._rows = None, -1, iter(())
+        return self.connection._in_use()
+
+    @contextlib.contextmanager
+    def _implicit_transaction(self, session: Session, statement: Statement) -> Iterator[None]:
+        is_enabled = self.connection.isolation_level is not None
+        begins = is_enabled and statement.changes_rows and not session.in_transaction
+        if begins:
+            session.begin()
+        try:
+            yield
+        except sqlite3.Error as error:
+            # `sqlite3` prepares and authorizes a statement before it begins the transaction.
+            code = getattr(error, "sqlite_errorname", "")
+            may_be_invalid = begins and code == "SQLITE_ERROR"
+            if (begins and code == "SQLITE_AUTH") or (
+                may_be_invalid and not session.can_prepare(statement)
+            ):
+                session.rollback()
+            raise
+
+
+@contextlib.contextmanager
+def _several_requests(session: Session) -> Iterator[None]:
+    """Once a part of a call has committed, no error may say that the call can be run again."""
+    commit_count = session.commit_count
+    try:
+        yield
+    except RetryableError as error:
+        if session.commit_count == commit_count:
+            raise
+        message = "The call failed after its earlier statements were committed"
+        raise error_from("PARTLY_APPLIED", message) from error
+
+
+def _batches(steps: Iterable[_Step]) -> Iterator[list[_Step]]:
+    batch: list[_Step] = []
+    characters = 0
+    try:
+        for step in steps:
+            batch.append(step)
+            characters += len(str(step[1]))
+            if len(batch) == _BATCH_STATEMENTS_MAX or characters > _BATCH_CHARACTERS_MAX:
+                yield batch
+                batch, characters = [], 0
+    except Exception:
+        # As in `sqlite3`, the statements before a bad parameter take effect.
+        if batch:
+            yield batch
+        raise
+    if batch:
+        yield batch
+
+
+class Row(Sequence[Any]):
+    """As `sqlite3.Row`: a `row_factory` whose rows also have their columns by name."""
+
+    def __init__(self, cursor: Cursor, values: tuple[Any, ...]) -> None:
+        self._names = [column[0] for column in cursor.description or ()]
+        self._values = values
+
+    def keys(self) -> list[str]:
+        return list(self._names)
+
+    def __getitem__(self, key: int | slice | str) -> Any:
+        if not isinstance(key, str):
+            return self._values[key]
+        for name, value in zip(self._names, self._values, strict=True):
+            if name.lower() == key.lower():
+                return value
+        raise IndexError("No item with that key")
+
+    def __len__(self) -> int:
+        return len(self._values)
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Row) and vars(self) == vars(other)
+
+    def __hash__(self) -> int:
+        return hash(self._values)

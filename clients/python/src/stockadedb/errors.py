@@ -1,0 +1,47 @@
+"""Turns the server's error codes into exceptions. docs/reference/libsql.md explains the codes."""
+
+import sqlite3
+
+
+class RetryableError(sqlite3.OperationalError):
+    """Nothing was committed. Roll back, and run the statement or the whole transaction again."""
+
+
+class OutcomeUnknownError(sqlite3.OperationalError):
+    """The write may have been committed. Check before running it again."""
+
+
+class ResultLostError(sqlite3.OperationalError):
+    """The write was applied, but its result was too long to keep for a repeated request."""
+
+
+_CLASSES: dict[str, type[sqlite3.Error]] = {
+    "OUTCOME_UNKNOWN": OutcomeUnknownError,
+    "RESULT_LOST": ResultLostError,
+    "SQLITE_AUTH": sqlite3.DatabaseError,
+    "SQLITE_BUSY": RetryableError,
+    "SQLITE_CONSTRAINT": sqlite3.IntegrityError,
+    "SQLITE_CORRUPT": sqlite3.DatabaseError,
+    "SQLITE_MISMATCH": sqlite3.IntegrityError,
+    "SQLITE_TOOBIG": sqlite3.DataError,
+    "TRANSACTION_CLOSED": RetryableError,
+    "TRANSACTION_TIMEOUT": RetryableError,
+    "UNREACHABLE": RetryableError,
+}
+
+
+def error_from(code: str, message: str) -> sqlite3.Error:
+    """Returns the exception that `sqlite3` would raise, with the code as `sqlite_errorname`."""
+    error = _CLASSES.get(code, sqlite3.OperationalError)(message)
+    error.sqlite_errorname = code
+    return error
+
+
+def outcome_unknown(reason: object) -> sqlite3.Error:
+    advice = "The write may or may not have been committed; check before running it again"
+    return error_from("OUTCOME_UNKNOWN", f"{advice} ({reason})")
+
+
+def transaction_closed(reason: object) -> sqlite3.Error:
+    advice = "Nothing of this transaction was committed; roll back and run it again"
+    return error_from("TRANSACTION_CLOSED", f"{advice} ({reason})")

@@ -1,0 +1,277 @@
+"""Gives a series of requests the state of one SQLite connection: its transaction and its pragmas.
+
+The server keeps only an open transaction, which a *baton* names. Everything else is kept here and
+sent with each request, so that it survives a failover.
+"""
+
+import contextlib
+import re
+import sqlite3
+from dataclasses import dataclass, field
+
+from .cluster import Cluster, Purpose
+from .errors import (
+    OutcomeUnknownError,
+    ResultLostError,
+    RetryableError,
+    error_from,
+    outcome_unknown,
+    transaction_closed,
+)
+from .statement import Json, Statement
+
+#: If a rollback takes longer, the leader ends the transaction by itself.
+_ROLLBACK_SECONDS_MAX = 5
+
+_CLOSE = {"type": "close"}
+_READ_VERBS = ("SELECT", "VALUES", "EXPLAIN")
+
+# These match the words of a statement, with one space between them.
+_BEGIN = re.compile(r"BEGIN( DEFERRED| IMMEDIATE| EXCLUSIVE)?( TRANSACTION)?( READONLY)?")
+_END = re.compile(r"(COMMIT|END|ROLLBACK)(?: TRANSACTION)?")
+_SAVEPOINT = re.compile(
+    r"(SAVEPOINT|RELEASE|ROLLBACK)(?:(?: TRANSACTION)? TO)?(?: SAVEPOINT)? ['\"`\[]?(.+?)['\"`\]]?"
+)
+_SETTING = re.compile(
+    r"PRAGMA (?:\S+ \. )?['\"`\[]?"
+    r"(FOREIGN_KEYS|DEFER_FOREIGN_KEYS|RECURSIVE_TRIGGERS|LEGACY_ALTER_TABLE)['\"`\]]? [=(] .+"
+)
+
+
+@dataclass
+class _Transaction:
+    #: It is sent with the first statement, so that no other write waits for a round trip.
+    begin: str
+    #: None until the server has opened the transaction.
+    baton: str | None = None
+    #: Outermost first. After BEGIN the first is None, so that no RELEASE commits.
+    savepoints: list[str | None] = field(default_factory=list)
+    has_written: bool = False
+    #: Set if the transaction has ended on the server. Each statement raises it until the rollback,
+    #: because the rest of the transaction must not commit without its beginning.
+    failure: sqlite3.Error | None = None
+
+
+def is_control(statement: Statement) -> bool:
+    """Whether a statement must go to `Session.control` instead of `Session.run`."""
+    verbs = ("BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE")
+    return statement.verb in verbs or (
+        statement.verb == "PRAGMA" and _SETTING.fullmatch(" ".join(statement.words)) is not None
+    )
+
+
+class Session:
+    """Runs statements. Its methods raise what `Cluster.call` does, and the errors of SQL."""
+
+    def __init__(self, cluster: Cluster, timeout: float, foreign_keys: bool) -> None:
+        #: As `last_insert_rowid()` of a connection to SQLite.
+        self.last_rowid = 0
+        #: How many requests have committed something.
+        self.commit_count = 0
+        self._cluster = cluster
+        self._timeout = timeout
+        self._pragmas = {} if foreign_keys else {"FOREIGN_KEYS": "PRAGMA foreign_keys=OFF"}
+        self._transaction: _Transaction | None = None
+
+    @property
+    def in_transaction(self) -> bool:
+        return self._transaction is not None
+
+    def begin(self, sql: str = "BEGIN") -> None:
+        self._transaction = _Transaction(sql, savepoints=[None])
+
+    def commit(self) -> None:
+        transaction = self._transaction
+        if transaction is not None and (transaction.baton or transaction.failure):
+            self._continue(transaction, "commit", [_execute("COMMIT"), _CLOSE])
+            self.commit_count += 1
+        self._end()
+
+    def rollback(self) -> None:
+        """Never fails: without its baton, the transaction can never be committed."""
+        baton = self._transaction and self._transaction.baton
+        self._end()
+        if baton:
+            pipeline = {"baton": baton, "requests": [_CLOSE]}
+            with contextlib.suppress(sqlite3.Error):
+                self._cluster.call("rollback", pipeline, min(self._timeout, _ROLLBACK_SECONDS_MAX))
+
+    def close(self) -> None:
+        self.rollback()
+        self._cluster.close()
+
+    def control(self, statement: Statement) -> None:
+        """Runs transaction control, or a pragma that sets the state of the connection."""
+        words = " ".join(statement.words)
+        if setting := _SETTING.fullmatch(words):
+            self._set_pragma(setting[1], statement)
+        elif _BEGIN.fullmatch(words):
+            if self.in_transaction:
+                raise _sql_error("cannot start a transaction within a transaction")
+            self.begin(words)
+        elif end := _END.fullmatch(words):
+            action = "rollback" if end[1] == "ROLLBACK" else "commit"
+            if not self.in_transaction:
+                raise _sql_error(f"cannot {action} - no transaction is active")
+            (self.rollback if action == "rollback" else self.commit)()
+        elif (savepoint := _SAVEPOINT.fullmatch(words)) and self._is_savepoint(statement):
+            self._run_savepoint(savepoint[1], savepoint[2], statement)
+        else:
+            raise _sql_error(f"syntax error in {statement.verb}")
+
+    def run(self, steps: list[tuple[Statement, Json]]) -> list[Json]:
+        """Runs bound statements in one request, up to the first error. Returns their results."""
+        transaction = self._transaction
+        has_written = transaction is not None and transaction.has_written
+        for statement, _ in steps:
+            if statement.reads_counters and not has_written:
+                raise sqlite3.NotSupportedError(
+                    "last_insert_rowid() and changes() work only after a write of the same "
+                    "transaction; use the cursor's lastrowid and rowcount"
+                )
+            has_written |= statement.changes_rows
+        bound = [step for _, step in steps]
+        if transaction is not None:
+            transaction.has_written = has_written
+            return self._run_in_transaction(transaction, bound)
+        is_read = all(statement.verb in _READ_VERBS for statement, _ in steps)
+        requests = [_chain([*self._pragma_steps(), *bound]), _CLOSE]
+        response = self._call("read" if is_read else "write", None, requests)
+        self.commit_count += not is_read
+        self._end()
+        try:
+            return self._results_of(response["results"][0])[-len(bound) :]
+        except ResultLostError as error:
+            # The error has skipped the later statements, which an earlier attempt may have run.
+            raise (error if len(bound) == 1 else outcome_unknown(error)) from None
+
+    def can_prepare(self, statement: Statement) -> bool:
+        """Whether a statement is valid for the schema that the transaction sees."""
+        if self._transaction is None or self._transaction.failure or not self._transaction.baton:
+            return True
+        request = {"type": "describe", "sql": statement.text}
+        return "error" not in self._continue(self._transaction, "step", [request])[0]
+
+    def _run_in_transaction(self, transaction: _Transaction, steps: list[Json]) -> list[Json]:
+        mode = {"type": "get_autocommit"}
+        is_open = bool(transaction.baton or transaction.failure)
+        if is_open:
+            batch, state = self._continue(transaction, "step", [_chain(steps), mode])
+        else:
+            opening = [*self._pragma_steps(), {"sql": transaction.begin}]
+            response = self._call("begin", None, [_chain(opening + steps), mode])
+            batch, state = response["results"]
+            # BEGIN has a result if it has succeeded.
+            is_open = "error" not in batch and _batch_of(batch)["step_results"][len(opening) - 1]
+            transaction.baton = response["baton"] if is_open else None
+        try:
+            return self._results_of(batch)[-len(steps) :]
+        except RetryableError as error:
+            transaction.failure = error
+            raise
+        finally:
+            # A statement such as INSERT OR ROLLBACK has ended the transaction.
+            has_ended = is_open and "error" not in state and state["response"]["is_autocommit"]
+            if has_ended and transaction.failure is None:
+                self._end()
+
+    def _continue(
+        self, transaction: _Transaction, purpose: Purpose, requests: list[Json]
+    ) -> list[Json]:
+        """Sends a request of an open transaction, which is lost unless that succeeds."""
+        if transaction.failure is not None:
+            raise transaction.failure.with_traceback(None)
+        # This remains after an exception such as KeyboardInterrupt.
+        interruption = outcome_unknown if purpose == "commit" else transaction_closed
+        transaction.failure = interruption("the call was interrupted")
+        try:
+            response = self._call(purpose, transaction.baton, requests)
+            transaction.baton = response["baton"]
+            if purpose == "commit":
+                _raise_error(response["results"][0].get("error"))
+        except sqlite3.Error as error:
+            is_precise = isinstance(error, OutcomeUnknownError | RetryableError)
+            transaction.failure = error if is_precise else transaction_closed(error)
+            raise
+        transaction.failure = None
+        return list(response["results"])
+
+    def _call(self, purpose: Purpose, baton: str | None, requests: list[Json]) -> Json:
+        return self._cluster.call(purpose, {"baton": baton, "requests": requests}, self._timeout)
+
+    def _results_of(self, response: Json) -> list[Json]:
+        batch = _batch_of(response)
+        for result, error in zip(batch["step_results"], batch["step_errors"], strict=True):
+            _raise_error(error)
+            self.last_rowid = int(result["last_insert_rowid"] or self.last_rowid)
+        return list(batch["step_results"])
+
+    def _end(self) -> None:
+        self._transaction = None
+        # SQLite turns this pragma off at the end of every transaction.
+        self._pragmas.pop("DEFER_FOREIGN_KEYS", None)
+
+    def _pragma_steps(self) -> list[Json]:
+        return [{"sql": sql} for sql in self._pragmas.values()]
+
+    def _set_pragma(self, name: str, statement: Statement) -> None:
+        if self._transaction is None:
+            # The server checks that the user may set it, and refuses one that nothing follows.
+            batch = _chain([statement.bind(), {"sql": "SELECT 1"}])
+            self._results_of(self._call("read", None, [batch, _CLOSE])["results"][0])
+        elif name == "FOREIGN_KEYS":
+            # As in SQLite, this one does nothing inside a transaction.
+            return
+        else:
+            self._run_in_transaction(self._transaction, [statement.bind()])
+        self._pragmas[name] = statement.text
+
+    def _is_savepoint(self, statement: Statement) -> bool:
+        """The pattern allows any name, but a name is one word."""
+        return set(statement.words[1:-1]) <= {"TRANSACTION", "TO", "SAVEPOINT"}
+
+    def _run_savepoint(self, verb: str, name: str, statement: Statement) -> None:
+        """As in SQLite, SAVEPOINT outside a transaction begins one, and its RELEASE commits."""
+        transaction = self._transaction or _Transaction("BEGIN")
+        savepoints = transaction.savepoints
+        if verb == "SAVEPOINT":
+            self._run_in_transaction(transaction, [statement.bind()])
+            savepoints.append(name)
+            self._transaction = transaction
+            return
+        if name not in savepoints:
+            raise _sql_error(f"no such savepoint: {statement.words[-1].lower()}")
+        position = len(savepoints) - 1 - savepoints[::-1].index(name)
+        if verb == "RELEASE" and position == 0:
+            self.commit()
+            return
+        self._run_in_transaction(transaction, [statement.bind()])
+        # Both end all later savepoints, but ROLLBACK TO keeps the one that it names.
+        del savepoints[position if verb == "RELEASE" else position + 1 :]
+
+
+def _execute(sql: str) -> Json:
+    return {"type": "execute", "stmt": {"sql": sql}}
+
+
+def _chain(statements: list[Json]) -> Json:
+    """A batch in which each statement runs only if the one before it has succeeded."""
+    steps = [
+        {"stmt": statement, "condition": {"type": "ok", "step": at - 1} if at else None}
+        for at, statement in enumerate(statements)
+    ]
+    return {"type": "batch", "batch": {"steps": steps}}
+
+
+def _batch_of(response: Json) -> Json:
+    _raise_error(response.get("error"))
+    return dict(response["response"]["result"])
+
+
+def _raise_error(error: Json | None) -> None:
+    if error is not None:
+        raise error_from(error["code"], error["message"])
+
+
+def _sql_error(message: str) -> sqlite3.Error:
+    return error_from("SQLITE_ERROR", message)

@@ -1,0 +1,139 @@
+"""What a connection must know about SQL text, and the values of its parameters as JSON."""
+
+import base64
+import math
+import re
+import sqlite3
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+Parameters = Sequence[Any] | Mapping[str, Any]
+Json = dict[str, Any]
+
+# As in SQLite, a comment or a quotation that is not closed runs to the end of the text.
+_TOKEN = re.compile(
+    r"""--[^\n]* | /\*.*?(?:\*/|\Z)
+    | ( (?:'[^']*'?)+ | (?:"[^"]*"?)+ | (?:`[^`]*`?)+ | \[[^\]]*\]?
+      | \?\d* | [:@]?[\w$\x80-\U0010ffff]+ | \S )""",
+    re.DOTALL | re.VERBOSE | re.ASCII,
+)
+_COUNTERS = {"LAST_INSERT_ROWID", "CHANGES", "TOTAL_CHANGES"}
+
+
+def split_script(script: str) -> Iterator[str]:
+    """Yields the statements of a script. SQLite decides which semicolons end one."""
+    start = 0
+    for token in _TOKEN.finditer(script):
+        if token[1] == ";" and sqlite3.complete_statement(script[start : token.end()]):
+            yield script[start : token.end()]
+            start = token.end()
+    yield script[start:]
+
+
+class Statement:
+    """One statement.
+
+    Attributes:
+        words: its tokens in upper case, without comments and semicolons.
+        verb: the first of them, or "" if the text has none.
+    """
+
+    def __init__(self, text: str) -> None:
+        tokens = [token for token in _TOKEN.findall(text) if token]
+        if ";" in tokens[:-1] and sum(bool(_words_of(part)) for part in split_script(text)) > 1:
+            raise sqlite3.ProgrammingError("You can only execute one statement at a time.")
+        self.text = text
+        self.words = [token.upper() for token in tokens if token != ";"]
+        self.verb = self.words[0] if self.words else ""
+        self._parameters = _parameters_among(tokens)
+
+    @property
+    def changes_rows(self) -> bool:
+        """Whether `sqlite3` would begin a transaction for it, and count its rows."""
+        return self.verb in ("INSERT", "REPLACE", "UPDATE", "DELETE")
+
+    @property
+    def reads_counters(self) -> bool:
+        """Whether it calls a function such as `last_insert_rowid()`, other than in a trigger."""
+        calls = zip(self.words, self.words[1:], self.words[2:], strict=False)
+        return self.verb != "CREATE" and any(
+            name in _COUNTERS and left + right == "()" for name, left, right in calls
+        )
+
+    def bind(self, parameters: Parameters = ()) -> Json:
+        """Returns a `Stmt` of libSQL's protocol. Raises what `sqlite3` does for bad parameters."""
+        if isinstance(parameters, Mapping):
+            values = [_named_value(name, parameters) for name in self._parameters]
+        elif hasattr(parameters, "__getitem__"):
+            values = list(parameters)
+        else:
+            raise sqlite3.ProgrammingError("parameters are of unsupported type")
+        if len(values) != len(self._parameters):
+            raise sqlite3.ProgrammingError(
+                "Incorrect number of bindings supplied. The current statement uses "
+                f"{len(self._parameters)}, and there are {len(values)} supplied."
+            )
+        return {"sql": self.text, "args": [_encode(value) for value in values]}
+
+
+def _words_of(text: str) -> list[str]:
+    return [token for token in _TOKEN.findall(text) if token not in ("", ";")]
+
+
+def _parameters_among(tokens: list[str]) -> list[str]:
+    """The name of each parameter, in SQLite's order. One without a name is "?"."""
+    names: list[str] = []
+    for token in tokens:
+        if token[0] == "?" and token != "?":
+            number = min(int(token[1:]), 32_767)
+            names += ["?"] * (number - len(names))
+            if number > 0:
+                names[number - 1] = token
+        elif token == "?" or (token[0] in ":@$" and token[1:] and token not in names):
+            names.append(token)
+    return names
+
+
+def _named_value(name: str, parameters: Mapping[str, Any]) -> Any:
+    try:
+        return parameters[name[1:]]
+    except KeyError:
+        message = f"You did not supply a value for binding parameter {name}."
+        raise sqlite3.ProgrammingError(message) from None
+
+
+def _encode(value: Any) -> Json:
+    value = sqlite3.adapt(value, sqlite3.PrepareProtocol, value)
+    if value is None or (isinstance(value, float) and math.isnan(value)):
+        return {"type": "null"}
+    if isinstance(value, int):
+        if not -(2**63) <= value < 2**63:
+            raise OverflowError("Python int too large to convert to SQLite INTEGER")
+        return {"type": "integer", "value": str(int(value))}
+    if isinstance(value, float):
+        if math.isinf(value):
+            raise sqlite3.DataError("Infinity cannot be a parameter; write 9e999 in the SQL")
+        return {"type": "float", "value": value}
+    if isinstance(value, str):
+        # A lone surrogate must fail here, where it does not cost the transaction.
+        return {"type": "text", "value": value.encode().decode()}
+    try:
+        return {"type": "blob", "base64": base64.b64encode(memoryview(value)).decode()}
+    except TypeError:
+        message = f"Error binding parameter: type '{type(value).__name__}' is not supported"
+        raise sqlite3.ProgrammingError(message) from None
+
+
+def decode(value: Json) -> int | float | str | bytes | None:
+    """Converts a `Value` of libSQL's protocol."""
+    match value["type"]:
+        case "integer":
+            return int(value["value"])
+        case "float":
+            return float(value["value"])
+        case "text":
+            return str(value["value"])
+        case "blob":
+            # The server omits the padding, and Python ignores an excess of it.
+            return base64.b64decode(value["base64"] + "==")
+    return None

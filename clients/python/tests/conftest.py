@@ -1,0 +1,29 @@
+"""The tests run against a node that test/clients/python starts, and names in the environment."""
+
+import os
+
+import pytest
+
+import stockadedb
+
+
+@pytest.fixture(scope="session")
+def login():
+    """The arguments of `connect`."""
+    return {
+        "urls": os.environ["DATABASE_URLS"],
+        "token": os.environ["DATABASE_TOKEN"],
+        "ca": os.environ["DATABASE_CA"],
+    }
+
+
+@pytest.fixture
+def db(login):
+    """A connection to a database that has only the empty table `t`."""
+    connection = stockadedb.connect(**login, foreign_keys=False)
+    tables = "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite%'"
+    drops = "".join(f'DROP TABLE "{name}";' for (name,) in connection.execute(tables))
+    connection.executescript(f"{drops} CREATE TABLE t (id INTEGER PRIMARY KEY, v UNIQUE)")
+    connection.execute("PRAGMA foreign_keys=ON")
+    yield connection
+    connection.close()

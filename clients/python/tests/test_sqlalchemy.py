@@ -1,0 +1,123 @@
+"""What an application does with the dialect. compliance/ runs SQLAlchemy's own tests."""
+
+import logging
+import sqlite3
+from urllib.parse import urlsplit
+
+import pytest
+import sqlalchemy as sa
+from alembic import command
+from alembic.config import Config
+from sqlalchemy import orm
+
+
+class Base(orm.DeclarativeBase):
+    pass
+
+
+class Author(Base):
+    __tablename__ = "author"
+    id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
+    name: orm.Mapped[str] = orm.mapped_column(unique=True)
+    photo: orm.Mapped[bytes | None]
+
+
+class Book(Base):
+    __tablename__ = "book"
+    id: orm.Mapped[int] = orm.mapped_column(primary_key=True)
+    author: orm.Mapped[int] = orm.mapped_column(
+        sa.ForeignKey("author.id", ondelete="CASCADE", deferrable=True, initially="DEFERRED")
+    )
+
+
+@pytest.fixture
+def url(login):
+    host = urlsplit(login["urls"]).netloc
+    return f"sqlite+stockade://:{login['token']}@127.0.0.1:1?host={host}&ca={login['ca']}"
+
+
+@pytest.fixture(params=["false", "true"])
+def engine(db, url, request):
+    option = f"begin_before_read={request.param}"
+    engine = sa.create_engine(f"{url}&{option}", pool_pre_ping=True, pool_size=1, max_overflow=0)
+    Base.metadata.create_all(engine)
+    yield engine
+    engine.dispose()
+
+
+def test_nested_transactions_keep_and_undo_their_parts(engine):
+    with orm.Session(engine) as session, session.begin():
+        session.add(Author(id=2**60 + 1, name="Ada", photo=b"\0\xff"))
+        with pytest.raises(sa.exc.IntegrityError), session.begin_nested():
+            session.add_all([Author(name="Bob"), Author(name="Ada")])
+        with session.begin_nested():
+            session.add(Author(id=1, name="Eve"))
+    with orm.Session(engine) as session:
+        rows = session.execute(sa.select(Author.__table__).order_by(Author.id)).all()
+    assert rows == [(1, "Eve", None), (2**60 + 1, "Ada", b"\0\xff")]
+
+
+def test_a_connection_whose_commit_has_failed_is_usable_from_the_pool(engine):
+    with pytest.raises(sa.exc.IntegrityError), engine.connect() as connection:
+        connection.execute(sa.insert(Book).values(author=7))
+        connection.commit()
+    with engine.connect() as connection:
+        assert connection.scalar(sa.select(sa.func.count(Book.id))) == 0
+
+
+def test_only_the_option_begins_a_transaction_before_a_read(engine):
+    with engine.connect() as connection:
+        connection.execute(sa.select(Author))
+        is_open = connection.connection.dbapi_connection.in_transaction
+    assert is_open == (engine.url.query["begin_before_read"] == "true")
+
+
+def test_tables_are_reflected(engine):
+    book = sa.Table("book", sa.MetaData(), autoload_with=engine)
+    [key] = book.foreign_keys
+    assert (key.target_fullname, key.ondelete) == ("author.id", "CASCADE")
+
+
+def test_the_token_is_in_no_repr_log_or_error(login, url, caplog):
+    caplog.set_level(logging.DEBUG, "sqlalchemy")
+    engine = sa.create_engine(url, echo="debug", echo_pool="debug")
+    with pytest.raises(sa.exc.OperationalError) as failed, engine.connect() as connection:
+        connection.execute(sa.text("SELECT * FROM missing"))
+    with pytest.raises(sa.exc.ArgumentError) as refused:
+        sa.create_engine(f"sqlite+stockade://db1?token={login['token']}")
+    assert "missing" in caplog.text
+    assert login["token"] not in f"{engine!r}{engine.url}{failed.value}{refused.value}{caplog.text}"
+
+
+MIGRATION = """
+from alembic import op
+
+revision, down_revision = "rebuild", None
+
+
+def upgrade():
+    with op.batch_alter_table("author") as batch:
+        batch.alter_column("photo", nullable=False)
+"""
+
+
+def test_alembic_rebuilds_a_parent_with_the_options_of_the_guide(db, url, tmp_path):
+    Base.metadata.create_all(sa.create_engine(url))
+    db.executescript("INSERT INTO author VALUES (1, 'Ada', x''); INSERT INTO book VALUES (1, 1)")
+    config = Config(tmp_path / "alembic.ini")
+    config.set_main_option("script_location", str(tmp_path / "migrations"))
+    command.init(config, str(tmp_path / "migrations"))
+    (tmp_path / "migrations/versions/rebuild.py").write_text(MIGRATION)
+
+    def upgrade(options):
+        config.set_main_option("sqlalchemy.url", f"{url}&{options}")
+        command.upgrade(config, "head")
+
+    # The failure leaves nothing, not even the copy, so the next attempt works.
+    with pytest.raises(sa.exc.IntegrityError, match="rows of book"):
+        upgrade("begin_before_read=true")
+    upgrade("begin_before_read=true&foreign_keys=false")
+    assert db.execute("SELECT * FROM book").fetchall() == [(1, 1)]
+    assert db.execute("SELECT * FROM alembic_version").fetchall() == [("rebuild",)]
+    with pytest.raises(sqlite3.IntegrityError, match="NOT NULL"):
+        db.execute("UPDATE author SET photo = NULL")

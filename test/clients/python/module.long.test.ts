@@ -1,0 +1,45 @@
+// Runs the Python client's own checks and tests, and its guide, against one node.
+import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { temporaryDirectory } from '#test/db/support.ts';
+import { Cluster } from '#test/e2e/support/cluster.ts';
+import { root } from '#test/structure/source-text.ts';
+import { isFullSize } from '#test/support/full-size.ts';
+import { packWheel } from '../../../tools/package/python-wheel.mjs';
+import { installPython, needsPython, python, run, sources, variablesOf } from './python.ts';
+
+test('the sources pass format, lint and types', needsPython, async () => {
+  await installPython();
+  await run([python, '-m', 'ruff', 'format', '--check']);
+  await run([python, '-m', 'ruff', 'check']);
+  await run([python, '-m', 'mypy']);
+});
+
+test('the client at one node', needsPython, async (t) => {
+  const cluster = await Cluster.start(1);
+  t.after(() => cluster.remove());
+  const variables = variablesOf(cluster);
+
+  await t.test("the wheel installs alone, and the guide's blocks run as written", async () => {
+    const directory = temporaryDirectory(t);
+    const guide = readFileSync(join(root, 'docs/guides/python.md'), 'utf8');
+    const [first = '', ...later] = [...guide.matchAll(/^```python\n([\s\S]*?)^```/gm)].map(
+      ([, code]) => code,
+    );
+    await run(['python3', '-m', 'venv', directory]);
+    const [pip, ownPython] = [join(directory, 'bin/pip'), join(directory, 'bin/python')];
+    await run([pip, 'install', '--no-index', packWheel(directory)]);
+    assert.equal(await run([ownPython, '-c', first], variables, directory), "[(1, 'hello')]\n");
+    await run([pip, 'install', 'sqlalchemy', '-c', join(sources, 'tests/requirements.txt')]);
+    const output = await run([ownPython, '-c', [first, ...later].join('')], variables, directory);
+    assert.match(output, /\nhello!\n$/);
+  });
+
+  await t.test('its tests pass', async () => {
+    await installPython();
+    const examples = { ['EXAMPLES']: isFullSize ? '1000' : '40' };
+    t.diagnostic(await run([python, '-m', 'pytest', '-q'], { ...variables, ...examples }));
+  });
+});

@@ -167,7 +167,7 @@ test('a lasting cluster keeps its data, address, names and foreign keys', async 
   assert.match(up.stderr, /seed\.sql is not loaded/);
   assert.ok(up.stdout.includes(`Console: https://127.0.0.2:${port}/`), up.stdout);
   assert.ok(up.stdout.includes(`stockade shell --data ${root}\n`), up.stdout);
-  assert.match(up.stdout, /from a \.env file/);
+  assert.match(up.stdout, /does not work from \.env/);
 
   const beside = await stockade(['up', '--data', root, '--', process.execPath, application, '0']);
   assert.equal(JSON.parse(beside.stdout).id, 1, beside.stderr);

@@ -40,7 +40,7 @@ export interface StepServices {
   /** The step with SQL that each transaction has in this API server, by its ID and user. */
   readonly stepsInProgress: Map<string, RunningSql>;
   /** The last transaction that was seen to have changed the schema. Only one holds the writer. */
-  readonly migration: { id?: string };
+  readonly migration: { id?: string | undefined };
 }
 
 /** Whether a request is a step of an interactive transaction or of a Hrana stream. */
@@ -116,7 +116,7 @@ const runStatements = async (services: StepServices, running: RunningSql): Promi
     ? inspect(backend, running)
     : run(services, running, guess));
   if (reply.kind === 'state') {
-    if (reply.prefix.length > 0) migration.id = id;
+    migration.id = reply.prefix.length > 0 ? id : undefined;
     const sql = await authorizer.authorize(running, connectionOf(running, reply));
     reply = await run(services, running, sql, reply.revision);
   }

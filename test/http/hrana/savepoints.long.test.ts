@@ -30,7 +30,8 @@ test('the work for a savepoint does not grow with those before it', async (conte
   await repeat(10, ...nested);
   assert.equal(longestPrefix, 2);
   await db.run('ROLLBACK TO open');
-  assert.deepEqual(await repeat(10, ...nested), [40, 0]);
+  // One call finds out that the change of the schema is undone.
+  assert.deepEqual(await repeat(10, ...nested), [41, 0]);
   assert.equal(await db.run('COMMIT'), 'ok');
 });
 

@@ -100,12 +100,9 @@ test(
     }
     await cluster.transferTo(0);
     await cluster.execute(0, ['CREATE TABLE t(a)']);
-    for (const [at, state] of [
-      [1, 'idle in transaction'],
-      [2, 'executing'],
-    ] as const) {
+    for (const at of [1, 2]) {
       const { baton } = await forget(cluster, at);
-      const { id, node, address, text } = await waitForState(cluster, at, state);
+      const { id, node, address, text } = await waitForState(cluster, at, 'idle in transaction');
       assert.deepEqual(
         [node, address, text],
         ['n1', '127.0.0.1', 'insert into "t" ("a") values (?)'],

@@ -57,9 +57,9 @@ const markMissing = refused(
   'mark_required',
   'A write needs a mark; send the request again with the Stockade-Mark of this response',
 );
-const commitWithoutClose = refused(
+const commitWithoutLookup = refused(
   'permission_denied',
-  "On this route COMMIT must close its stream; use the transaction's commit()",
+  "This COMMIT could be applied twice after a lost response; use batch(), or a transaction's commit()",
 );
 const writeWithBaton = refused(
   'transaction_ended',
@@ -75,6 +75,7 @@ export class Attempt {
   hasWrite = false;
   readonly #options: AttemptOptions;
   #writeCount = 0;
+  #hasBegunTransaction = false;
 
   constructor(options: AttemptOptions) {
     this.#options = options;
@@ -85,18 +86,17 @@ export class Attempt {
    * The refusals let a repeat tell from its own shape what an earlier attempt can have committed.
    */
   prepare(request: DataRequest): DataRequest | WriteRefusal {
-    const { key, mark, isRepeat, hasBaton, closes } = this.#options;
-    if (request.kind === 'transaction-commit') return closes ? request : commitWithoutClose;
-    if (request.kind === 'request') {
-      if (hasBaton) return writeWithBaton;
-      if (mark === undefined) return markMissing;
-      return { ...request, idempotencyKey: `${key}/${this.#writeCount++}`, mark };
+    const { key, mark, hasBaton, closes } = this.#options;
+    if (request.kind === 'transaction-open') this.#hasBegunTransaction = true;
+    if (request.kind === 'transaction-commit') {
+      // A transaction has no key. A repeat can look up only one whose ID is in its baton.
+      const couldBeDoubled = this.#hasBegunTransaction && this.hasWrite;
+      return closes && !couldBeDoubled ? request : commitWithoutLookup;
     }
-    const mayCommitAtOnce = request.kind === 'transaction-open' && closes && !hasBaton;
-    if (!mayCommitAtOnce) return request;
-    // Such a transaction has no key, and an earlier attempt has not disclosed its ID.
-    if (isRepeat) this.stoppedBy ??= new OutcomeUnknown('its transaction cannot be repeated');
-    return isRepeat || mark === undefined ? markMissing : request;
+    if (request.kind !== 'request') return request;
+    if (hasBaton) return writeWithBaton;
+    if (mark === undefined) return markMissing;
+    return { ...request, idempotencyKey: `${key}/${this.#writeCount++}`, mark };
   }
 
   /** Takes note of the reply to a request. `refusal` is undefined after a success. */

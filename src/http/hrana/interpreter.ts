@@ -33,13 +33,8 @@ import {
   renderEntries,
   renderResult,
 } from './results.ts';
-import {
-  type ClassifiedSql,
-  joinStatements,
-  noOperation,
-  parameterNames,
-  splitSql,
-} from './sql-text.ts';
+import { withScriptJoined, withWritesJoined } from './script-joining.ts';
+import { type ClassifiedSql, noOperation, parameterNames, splitSql } from './sql-text.ts';
 import type { BoundSql, PendingStep, Series, Stream } from './stream.ts';
 
 /** What a transport puts around the response to a request. */
@@ -504,46 +499,6 @@ const disablesForeignKeys = (sql: ClassifiedSql | undefined): boolean =>
 const sqlOf = (step: BoundStep | undefined): ClassifiedSql | undefined =>
   step === undefined || step.statement instanceof Failure ? undefined : step.statement.sql;
 
-/**
- * Joins each write with the reads and writes that follow it. Otherwise every statement of a long
- * script would be a call to the leader and, outside a transaction, a log entry.
- */
-const withWritesJoined = (statements: readonly ClassifiedSql[]): readonly ClassifiedSql[] => {
-  const groups: ClassifiedSql[][] = [];
-  for (const sql of statements) {
-    const last = groups.at(-1);
-    if (last?.[0]?.kind === 'write' && (sql.kind === 'write' || sql.kind === 'read'))
-      last.push(sql);
-    else groups.push([sql]);
-  }
-  return groups.flatMap((group) => (group.length > 1 ? joinStatements(group) : group));
-};
-
-/**
- * Joins a script that ends its stream into one write, including its BEGINs and COMMITs. Sent in
- * parts, it would lose its TEMP tables between them, and hold the writer across round trips.
- *
- * @returns the leading reads and pragmas, the joined write, and the trailing reads and pragmas.
- *   Undefined if nothing writes, or if a statement that only the stream can run is in the way.
- */
-const withScriptJoined = (
-  statements: readonly ClassifiedSql[],
-): readonly ClassifiedSql[] | undefined => {
-  const hasEffect = ({ kind }: ClassifiedSql): boolean => kind !== 'read' && kind !== 'setting';
-  // SQLite does not know READONLY, and a log entry has one setting for foreign keys throughout.
-  const needsStream = (sql: ClassifiedSql): boolean =>
-    sql.kind === 'malformed' ||
-    (sql.kind === 'begin' && sql.readOnly) ||
-    (sql.kind === 'setting' && sql.name === 'foreign_keys');
-  const start = statements.findIndex(hasEffect);
-  const boundary = statements.findIndex((sql, at) => at >= start && needsStream(sql));
-  const end = boundary < 0 ? statements.length : boundary;
-  const body = statements.slice(start, end);
-  const rest = statements.slice(end);
-  if (!body.some(({ kind }) => kind === 'write') || rest.some(hasEffect)) return undefined;
-  return [...statements.slice(0, start), joinStatements(body), ...rest];
-};
-
 interface BatchTransaction {
   /** From BEGIN to COMMIT. */
   readonly steps: readonly BoundStep[];
@@ -564,6 +519,8 @@ const batchTransactionAt = (
     const kind = sqlOf(steps[at])?.kind;
     // A step that could not be bound has no kind. `#outputsOf` fails the transaction for it.
     if (kind === undefined || kind === 'read' || kind === 'write' || kind === 'setting') continue;
+    // A reader has no savepoints. The stream stands in for them, step by step.
+    if (kind === 'savepoint' && !begin.readOnly) continue;
     if (kind !== 'commit' || !isRollbackUnlessSuccessOf(at, steps[at + 1])) return undefined;
     return { steps: steps.slice(first, at + 1), readOnly: begin.readOnly };
   }

@@ -161,6 +161,13 @@ const rolledBack = new Failure(
   'A statement has rolled the transaction back, so this one did not run; roll back and start again',
 );
 const bareSavepoint = sqlError('savepoints need a transaction here; send BEGIN first');
+const undeliveredCodes: ReadonlySet<string> = new Set([tooLarge.code, resultLostCode]);
+
+/** An atomic request must leave no savepoint open, and its COMMIT fails if none is. */
+const releaseAllSavepoints: BoundSql = {
+  sql: { kind: 'savepoint', text: 'SAVEPOINT last; COMMIT' },
+  args: [],
+};
 
 /** The baton is unknown, used or another user's. Nothing of its request has taken effect. */
 export class ExpiredBaton extends Error {}
@@ -517,7 +524,7 @@ export class Stream {
   ): AsyncGenerator<Output> {
     this.noteAutocommit();
     if (this.closedError !== undefined) return yield this.closedError;
-    if (statements.some(({ sql }) => sql.kind === 'write'))
+    if (statements.some(({ sql }) => sql.kind === 'write' || sql.kind === 'savepoint'))
       return yield* isReadOnly
         ? [this.#client.counted(readOnlyViolation)]
         : await this.#writeAtomically(statements);
@@ -535,25 +542,29 @@ export class Stream {
 
   /** Returns the outputs for `executeAtomically`. Those of BEGIN and COMMIT are empty. */
   async #writeAtomically(statements: readonly BoundSql[]): Promise<readonly Output[]> {
-    const results = await this.#write(statements, true);
+    const hasSavepoints = statements.some(({ sql }) => sql.kind === 'savepoint');
+    const sent = hasSavepoints ? [...statements, releaseAllSavepoints] : statements;
+    const results = await this.#write(sent, true);
     // A deferred foreign key has failed the commit, and the writer has discarded the results. Empty
     // ones stand in for them, so that the client sees the error at COMMIT, as in SQLite.
     if (results === foreignKeyViolation)
       return [emptyOutput, ...statements.map(() => emptyOutput), results];
     if (results instanceof Failure) return [results];
-    // `@libsql/client` handles only the first error of a batch. Another would be an unhandled
-    // rejection, which ends the application's process.
-    const [first, ...others] = results;
-    if (first instanceof Failure && first.code === resultLostCode)
-      return [emptyOutput, first, ...others.map(() => emptyOutput), emptyOutput];
-    // A statement whose rows are too large to deliver has still succeeded. Stopping there would
-    // report a rollback of a transaction that has committed.
+    // A statement whose result cannot be delivered has still succeeded. Stopping there would report
+    // a rollback of a transaction that has committed.
     const failedIndex = results.findIndex(
-      (result) => result instanceof Failure && result.code !== tooLarge.code,
+      (result) => result instanceof Failure && !undeliveredCodes.has(result.code),
+    );
+    // `@libsql/client` handles only one error of a batch. Another would be an unhandled rejection,
+    // which ends the application's process.
+    const reportedIndex =
+      failedIndex >= 0 ? failedIndex : results.findIndex((result) => result instanceof Failure);
+    const outputs = results.map((result, at) =>
+      result instanceof Failure && at !== reportedIndex ? emptyOutput : result,
     );
     return failedIndex < 0
-      ? [emptyOutput, ...results, emptyOutput]
-      : [emptyOutput, ...results.slice(0, failedIndex + 1)];
+      ? [emptyOutput, ...outputs.slice(0, statements.length), emptyOutput]
+      : [emptyOutput, ...outputs.slice(0, failedIndex + 1)];
   }
 
   /** Returns Hrana's DescribeResult as JSON. `parameters` are from `parameterNames`. */

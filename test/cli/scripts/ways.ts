@@ -114,6 +114,14 @@ export const ways: readonly Way[] = [
     run: (target, script) => pipeline(target, [{ type: 'sequence', sql: textOf(script) }]),
   },
   {
+    name: 'libSQL sequence that ends its stream',
+    kind: 'libsql',
+    run: async ({ send }, script) => {
+      const requests = [{ type: 'sequence', sql: `${textOf(script)}SELECT 1` }, { type: 'close' }];
+      return errorIn(await send('/v3/pipeline', { requests }));
+    },
+  },
+  {
     name: 'libSQL batch',
     kind: 'libsql',
     run: (target, script) => {

@@ -391,6 +391,36 @@ test('a script that ends its stream runs on one connection, without the transact
   assert.equal(await db.value(ids), '1,2,3,7');
 });
 
+test('a script keeps its other pragmas where it sets foreign_keys', async (context) => {
+  const { db } = await open(context);
+  const sql = `CREATE TRIGGER next AFTER INSERT ON parent WHEN new.id < 4
+      BEGIN INSERT INTO parent VALUES (new.id + 1, new.id + 1); END;
+    PRAGMA recursive_triggers=ON; DELETE FROM parent WHERE 0; PRAGMA foreign_keys=OFF; ${insert(2)};
+    PRAGMA defer_foreign_keys=ON; PRAGMA foreign_keys=ON;
+    BEGIN; INSERT INTO child VALUES (9); ${insert(9)}; COMMIT`;
+  assert.deepEqual(codesOf(await db.send({ type: 'sequence', sql }, close)), ['ok', 'ok']);
+  assert.equal(await db.value(ids), '1,2,3,4,9');
+});
+
+test('a batch reports one error, which tells whether it has committed', async (context) => {
+  const { db } = await open(context);
+  const large = 'UPDATE parent SET v = v RETURNING zeroblob(20000000)';
+  const orphan = ['PRAGMA defer_foreign_keys=ON', 'INSERT INTO child VALUES (9)'];
+  for (const [texts, errors, idsAfter] of [
+    [[large, insert(2), insert(1)], '3 SQLITE_CONSTRAINT', '1'],
+    [['SAVEPOINT s', insert(2), ...orphan], '5 SQLITE_CONSTRAINT', '1'],
+    [['SAVEPOINT s', insert(2), 'RELEASE other'], '3 SQLITE_ERROR', '1'],
+    [[large, large, insert(2)], '1 RESPONSE_TOO_LARGE', '1,2'],
+    [['SAVEPOINT s', ...orphan, 'RELEASE s', insert(9)], '', '1,2,9'],
+  ] as const) {
+    const [result] = await db.send(batch(texts));
+    const stepErrors = result?.response?.result?.step_errors ?? assert.fail();
+    const found = stepErrors.flatMap((error, step) => (error ? `${step} ${error.code}` : []));
+    assert.equal(found.join(), errors, texts.join());
+    assert.equal(await db.value(ids), idsAfter);
+  }
+});
+
 test('last_insert_rowid(), changes() and total_changes() follow a stream as they follow a SQLite connection', async (context) => {
   const { connect } = await open(context, '');
   const db = connect();

@@ -69,6 +69,14 @@ test('every kind of write is applied once, and a repeat at another node gets its
     [1, keysOff, execute('PRAGMA recursive_triggers=ON'), batch([insert])],
     [2, sequence(`BEGIN; ${insert}; ${insert}; COMMIT`)],
     [2, sequence(`${insert}; PRAGMA foreign_keys=OFF; ${insert}`)],
+    [2, batch([insert, 'SAVEPOINT s', insert, 'ROLLBACK TO s', insert])],
+    [1, batch(['SAVEPOINT s', insert, 'RELEASE s'])],
+    [0, batch(['SAVEPOINT s', 'SELECT 1'])],
+    [0, batch(['SAVEPOINT s', 'SELECT 1'], 'BEGIN TRANSACTION READONLY')],
+    [1, sequence(`BEGIN; ${insert}; PRAGMA foreign_keys=OFF; COMMIT`)],
+    [2, sequence(`BEGIN; ${insert}; END; PRAGMA foreign_keys=OFF; BEGIN; ${insert}; END`)],
+    [1, sequence(`BEGIN; COMMIT; PRAGMA foreign_keys=OFF; ${insert}`)],
+    [0, sequence('BEGIN; SELECT 1; COMMIT')],
     [0, execute('CREATE TABLE other(a)')],
     [0, execute('ALTER TABLE other RENAME a TO b')],
     [0, batch(['SELECT count(*) FROM sqlite_schema', 'DROP TABLE IF EXISTS other'])],
@@ -80,6 +88,7 @@ test('every kind of write is applied once, and a repeat at another node gets its
     assert.match(codes, /^ok( ok)+$/);
     assert.deepEqual((await call.repeat(atLeader)).results, results);
     assert.deepEqual((await call.repeat(atFollower)).results, results);
+    assert.deepEqual((await call.first(atLeader)).results, results, "a proxy's duplicate");
     assert.equal(await count(), before + rows);
   }
 
@@ -129,11 +138,12 @@ test('a result that is too long to keep is reported as applied', async (context)
 test('without a mark, nothing that could commit runs, and the response brings one', async (context) => {
   const { atLeader, mark, count } = await open(context);
   assert.equal((await new Call([execute('SELECT 1')]).first(atLeader)).codes, 'ok ok');
-  for (const requests of [
-    [execute(insert)],
-    ['BEGIN', insert, 'COMMIT'].map((sql) => execute(sql)),
+  for (const request of [
+    execute(insert),
+    batch(['SAVEPOINT s', insert]),
+    sequence(`BEGIN; ${insert}; COMMIT`),
   ]) {
-    const answer = await new Call(requests).first(atLeader);
+    const answer = await new Call([request]).first(atLeader);
     assert.deepEqual([answer.codes, answer.mark], [markRequired, mark]);
   }
   assert.equal(await count(), 0);
@@ -291,16 +301,16 @@ test('a step can commit nothing, so its repeat truly says that nothing was commi
   assert.equal(await count(), 0);
 });
 
-test('a transaction that can be neither keyed nor looked up is not repeated', async (context) => {
+test('a transaction that can be neither keyed nor looked up is never applied twice', async (context) => {
   const { atLeader, mark, count, begin } = await open(context);
-  const whole = new Call([batch(['SAVEPOINT s', insert])], { mark });
-  assert.equal((await whole.first(atLeader)).codes, 'ok ok');
-  assert.equal((await whole.repeat(atLeader)).codes, outcomeUnknown);
+  const whole = new Call([execute('BEGIN'), execute(insert), execute('COMMIT')], { mark });
+  assert.equal((await whole.first(atLeader)).codes, 'ok ok SQLITE_AUTH ok');
+  assert.equal((await whole.repeat(atLeader)).codes, 'ok ok SQLITE_AUTH ok');
   const withStep = new Call([execute(insert), execute('COMMIT')], { baton: await begin() });
   assert.equal((await withStep.first(atLeader)).codes, 'ok ok ok');
   assert.equal((await withStep.repeat(atLeader)).codes, outcomeUnknown);
   assert.equal((await withStep.first(atLeader)).codes, outcomeUnknown, "a proxy's duplicate");
-  assert.equal(await count(), 3);
+  assert.equal(await count(), 2);
 });
 
 test('beside an older member only open transactions go on, and a foreign baton is refused', async (context) => {

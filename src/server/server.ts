@@ -56,6 +56,7 @@ import { Permits } from '#server/api/permits.ts';
 import { WaitingApi } from '#server/api/waiting-api.ts';
 import { freeReserveForStart } from '#server/disk/disk-monitor.ts';
 import { createFromBackup } from '#server/recovery/create-from-backup.ts';
+import { startsFromBackup } from '#server/recovery/rebuild.ts';
 import { watchResources } from '#server/resources/watch-resources.ts';
 import { apiServerChecks } from './api/api-checks.ts';
 import { ForwardedBegins } from './api/forwarded-begins.ts';
@@ -381,6 +382,7 @@ const startRaftNode = async (
       identity,
       material,
       discovery,
+      startsFromBackup: startsFromBackup(config),
       onWaiting,
     });
     starting.reason = undefined;

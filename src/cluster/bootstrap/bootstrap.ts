@@ -51,6 +51,8 @@ export interface BootstrapOptions {
   readonly identity: DirectoryIdentity;
   readonly material: () => PeerMaterial;
   readonly discovery: Discovery;
+  /** Whether this node would create the cluster from a backup. */
+  readonly startsFromBackup: boolean;
   /** Called after each round that formed no cluster. */
   readonly onWaiting: (reason: string) => void;
 }
@@ -201,8 +203,16 @@ class Bootstrap {
     failures: readonly string[],
     commitment: Commitment | undefined,
   ): View {
-    const { bootstrapExpect: expect } = this.#options.config.cluster;
-    return { self: this.#self, run: this.#runId, expect, contacts, failures, commitment };
+    const { config, startsFromBackup } = this.#options;
+    return {
+      self: this.#self,
+      run: this.#runId,
+      expect: config.cluster.bootstrapExpect,
+      startsFromBackup,
+      contacts,
+      failures,
+      commitment,
+    };
   }
 
   #introduction(commitRequest: string): Introduction {
@@ -214,6 +224,7 @@ class Bootstrap {
       run: this.#runId,
       stage: 'forming',
       expect: this.#view.expect,
+      startsFromBackup: this.#view.startsFromBackup,
       seen: [this.#self, ...otherNodesOf(this.#view).map(initialMemberOf)],
       obstacle: obstacleText({ ...this.#view, commitment: this.#commitment }),
       commitment: this.#commitment?.proposal ?? '',

@@ -19,6 +19,7 @@ export interface View {
   readonly self: InitialMember;
   readonly run: string;
   readonly expect: number;
+  readonly startsFromBackup: boolean;
   readonly contacts: readonly LocatedContact[];
   /** One message for each address that did not respond. */
   readonly failures: readonly string[];
@@ -171,7 +172,8 @@ const checkOwnCommitment = (
   );
 };
 
-const checkAgreement = ({ self }: View, others: readonly LocatedContact[]): Decision => {
+const checkAgreement = (view: View, others: readonly LocatedContact[]): Decision => {
+  const { self } = view;
   const initialMembers = [self, ...others.map(initialMemberOf)].sort((a, b) =>
     a.name < b.name ? -1 : 1,
   );
@@ -191,9 +193,18 @@ const checkAgreement = ({ self }: View, others: readonly LocatedContact[]): Deci
   );
   if (committedElsewhere !== undefined)
     return wait(`${committedElsewhere.name} committed to a different initial configuration`);
-  return creator.name === self.name
-    ? { kind: 'create', initialMembers, digest }
-    : { kind: 'agree', creator, digest };
+  if (creator.name !== self.name) return { kind: 'agree', creator, digest };
+  return checkBackup(view, others) ?? { kind: 'create', initialMembers, digest };
+};
+
+/** Only the creator reads a backup, so the cluster would be empty if the others alone named one. */
+const checkBackup = (creator: View, others: readonly LocatedContact[]): Decision | undefined => {
+  const restoring = others.find(({ introduction }) => introduction.startsFromBackup === true);
+  if (creator.startsFromBackup || restoring === undefined) return undefined;
+  return refuse(
+    `${restoring.name} is set to start from a backup, but ${creator.self.name} would create an empty cluster`,
+    'Give all initial nodes the same restore.auto and backup.auto.rebuild.',
+  );
 };
 
 /** Whether the creator, with the same store ID, no longer proposes the committed configuration. */

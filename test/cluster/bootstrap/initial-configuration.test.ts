@@ -67,6 +67,7 @@ const viewOf = (
   self: initialMember(self),
   run: `run ${self}`,
   expect: 3,
+  startsFromBackup: false,
   contacts: [contact(self), ...others],
   failures: [],
   commitment: undefined,
@@ -137,6 +138,16 @@ test('bootstrap fails on extra nodes, duplicate names or differing bootstrapExpe
   assert.match(
     reasonOf(viewOf(1, [contact(2, { expect: 5 })])),
     /^refuse: n2 expects 5 .* n1 expects 3/,
+  );
+});
+
+test('a node creates no empty cluster while another is set to start from a backup', () => {
+  const view = viewOf(1, [contact(2), contact(3, { startsFromBackup: true })]);
+  assert.match(reasonOf(view), /^refuse: n3 is set to start from a backup, but n1 would create/);
+  assert.equal(decide({ ...view, startsFromBackup: true }).kind, 'create');
+  assert.equal(
+    decide(viewOf(2, [contact(1), contact(3, { startsFromBackup: true })])).kind,
+    'agree',
   );
 });
 

@@ -74,6 +74,8 @@ export class AuthorityDirectory {
   readonly cluster: ClusterId;
   readonly issued: RecordFile<IssuedRecord>;
   readonly revoked: RecordFile<RevokedRecord>;
+  /** Certificates of users that the cluster has denied. Their keys are never certified again. */
+  readonly denied: RecordFile<IssuedRecord>;
   readonly #passphrase: string | undefined;
   /** Unsealed keys by their sealed text, because unsealing takes half a second. */
   readonly #unsealed = new Map<string, string>();
@@ -83,6 +85,7 @@ export class AuthorityDirectory {
     this.cluster = cluster;
     this.issued = new RecordFile(path, 'issued.jsonl');
     this.revoked = new RecordFile(path, 'revoked.jsonl');
+    this.denied = new RecordFile(path, 'denied.jsonl');
     this.#passphrase = passphrase;
   }
 
@@ -223,7 +226,7 @@ export class AuthorityDirectory {
    * Certifies a public key with the current generation of the holder's CA. The certificate is
    * recorded before it is returned, so that every certificate can be revoked.
    *
-   * @throws CodedError `certificate_invalid`, `config_invalid`
+   * @throws CodedError `certificate_invalid`, `config_invalid`, or `safety_check` for a denied key
    */
   issue(holder: Holder, publicKey: KeyObject, { node, ...options }: IssueOptions): string {
     const kind = profiles[holder.kind].ca;
@@ -233,6 +236,13 @@ export class AuthorityDirectory {
       { cluster: this.cluster, holder, publicKey, permittedHosts, nowMs: Date.now(), ...options },
     );
     const certificate = parseCertificate(pem);
+    const keyPin = keyPinOf(certificate);
+    if (holder.kind === 'user' && this.denied.read().some((denied) => denied.keyPin === keyPin)) {
+      const message = `this key of ${formatHolder(holder)} was denied, and may be stolen`;
+      throw new CodedError('safety_check', message, {
+        hint: 'use a new key: omit --reuse-key, or run `stockade-certs csr` in an empty directory',
+      });
+    }
     this.issued.append({
       serial: certificate.serialNumber.toLowerCase(),
       holder: formatHolder(holder),
@@ -241,7 +251,7 @@ export class AuthorityDirectory {
       node,
       hosts: altNamesOf(certificate).hosts,
       notAfter: certificate.validToDate.toISOString(),
-      keyPin: keyPinOf(certificate),
+      keyPin,
     });
     return pem;
   }

@@ -1,4 +1,4 @@
-// The inventory of issued and revoked certificates: two append-only JSON Lines files in the
+// The inventory of issued, revoked and denied certificates: append-only JSON Lines files in the
 // authority directory (docs/internals/formats/authority-directory.md).
 
 import { join } from 'node:path';
@@ -33,7 +33,7 @@ export interface RevokedRecord extends CertificateRecord {
 
 const version = 1;
 
-/** One of the two files. Both methods throw CodedError `config_invalid` if a line is corrupt. */
+/** One of these files. Both methods throw CodedError `config_invalid` if a line is corrupt. */
 export class RecordFile<Entry extends CertificateRecord> {
   readonly #directory: string;
   readonly #path: string;

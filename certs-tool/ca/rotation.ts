@@ -194,7 +194,7 @@ const requireUsersRenewed = (authority: AuthorityDirectory, generation: number):
 
 /**
  * `init` and `up` leave the administrator's certificate beside the authority directory. It gets a
- * new key, because the old one may be stolen and denied, which this directory does not record.
+ * new key, because the old one may be stolen, and denied on a node without this directory.
  */
 const renewAdministrator = (authority: AuthorityDirectory): void => {
   const path = join(dirname(authority.path), 'admin.crt');

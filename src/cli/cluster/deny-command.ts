@@ -1,14 +1,17 @@
 // `stockade deny`: blocks a node, a certificate or all certificates of a user at once. The local
-// node takes over leadership if necessary. No CA key is needed.
+// node takes over leadership if necessary. No CA key is needed, but a local authority directory
+// learns of the denial.
 
 import { X509Certificate } from 'node:crypto';
 import { resolve } from 'node:path';
 import { InvalidArgumentError } from '@commander-js/extra-typings';
-import { CodedError } from '#base/errors.ts';
+import { CodedError, messageOf } from '#base/errors.ts';
 import { type ClusterId, clusterIdFrom, isUserName } from '#base/identity/names.ts';
 import { systemFiles } from '#base/io/file-system.ts';
+import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
+import { findAdmissionPaths } from '#cli/admission/admit-command.ts';
 import { parseNodeName } from '#cli/options.ts';
-import { targetCommand, withTargetNode } from '#cli/target.ts';
+import { type TargetOptions, targetCommand, withTargetNode } from '#cli/target.ts';
 import { readPublicText } from '#config/data-directory/node-files.ts';
 import { closestName } from '#config/spelling.ts';
 import type { AdminDeny, DenialsInForce, DenyContext } from '#protocol/admin-rpc.ts';
@@ -57,6 +60,9 @@ const readContext = async (node: AdminClient['node']): Promise<Context> => {
 
 const named = (name: string): DenyTarget => ({ name, serial: '', issuer: '' });
 
+const isNode = (target: DenyTarget): boolean =>
+  target.keyPin !== undefined || (target.name !== '' && !isUserDenial(target));
+
 const parseUser = (text: string): string => {
   if (isUserName(text)) return text;
   throw new InvalidArgumentError(
@@ -80,7 +86,7 @@ const repeatable =
     parse(text),
   ];
 
-/** A name that no user has may be that of a removed user, so it is accepted with a warning. */
+/** A name that no user has may be that of a removed user, so it is accepted. */
 const userSubject = (name: string, { users, isOutdated }: Context): Subject => {
   if (isOutdated) {
     throw new CodedError('not_ready', 'this node runs a release that cannot deny a user', {
@@ -88,13 +94,7 @@ const userSubject = (name: string, { users, isOutdated }: Context): Subject => {
     });
   }
   const user = users.find(({ username }) => username === name);
-  const names = users.map(({ username }) => username);
-  const notes =
-    user === undefined
-      ? [
-          `warning: there is no user ${name}, so no present user is locked out. Did you mean ${closestName(name, names)}?`,
-        ]
-      : describeOtherCredentials(user, 'certificates');
+  const notes = user === undefined ? [] : describeOtherCredentials(user, 'certificates');
   return { target: named(userDenialName(name)), notes };
 };
 
@@ -215,11 +215,8 @@ const denySubjects = async (
   const targets = subjects.map(({ target }) => target);
   const denied = await node.deny({ deny: targets, lift: [], reason });
   // A denied node is disconnected, and so can confirm nothing.
-  const areNodes = targets.every(
-    (one) => one.keyPin !== undefined || (one.name !== '' && !isUserDenial(one)),
-  );
   const inForce =
-    areNodes || context.isOutdated
+    targets.every(isNode) || context.isOutdated
       ? { denied, outdated: [], unconfirmed: [] }
       : await node.confirmDenials();
   printLines(targets.map((target) => formatOutcome(target, denied)));
@@ -227,6 +224,45 @@ const denySubjects = async (
     ...subjects.flatMap(({ notes }) => notes),
     ...describeLimits(targets, context.denied, inForce),
   ]);
+};
+
+/**
+ * A new certificate for a stolen key would log in, so the local CA is told not to issue one.
+ * Returns the holders of all its certificates, such as `user:app`.
+ */
+const denyKeys = async (
+  options: TargetOptions,
+  targets: readonly DenyTarget[],
+): Promise<readonly string[]> => {
+  try {
+    const { issued, denied } = AuthorityDirectory.open(
+      (await findAdmissionPaths(options)).authority,
+    );
+    const records = issued.read().filter(({ holder }) => holder.startsWith('user:'));
+    const keyPins = new Set(denied.read().map(({ keyPin }) => keyPin));
+    for (const record of records) {
+      const serial = canonicalSerial(record.serial);
+      const isTarget = targets.some((one) => one.name === record.holder || one.serial === serial);
+      if (isTarget && !keyPins.has(record.keyPin)) denied.append(record);
+    }
+    return records.map(({ holder }) => holder);
+  } catch (error) {
+    printNotes([
+      `no CA was told of this denial: ${messageOf(error)}`,
+      '  keep the CA from renewing the stolen key, for example with: stockade-certs revoke user:NAME',
+    ]);
+    return [];
+  }
+};
+
+/** @throws CodedError `not_found` if the name is probably mistyped, and so locks out no thief */
+const requireKnownUser = (name: string, context: Context, holders: readonly string[]): void => {
+  const present = context.users.map(({ username }) => username);
+  const earlier = [...holders, ...context.denied.map((denial) => denial.name)];
+  if (present.includes(name) || earlier.includes(userDenialName(name))) return;
+  throw new CodedError('not_found', `there is no user ${name}, so no present user is locked out`, {
+    hint: `Did you mean ${closestName(name, present)}? If ${name} was removed earlier, its certificates are now denied.`,
+  });
 };
 
 export const denyCommand = targetCommand('deny')
@@ -265,9 +301,13 @@ export const denyCommand = targetCommand('deny')
         ...serial.map(serialSubject),
         ...certificate.map((path) => certificateSubject(path, context)),
       ];
-      if (!lift) return denySubjects(node, context, subjects, reason);
       const targets = subjects.map(({ target }) => target);
-      await node.deny({ deny: [], lift: targets, reason });
-      printLines(targets.map((target) => `${describeTarget(target)} is no longer denied`));
+      if (lift) {
+        await node.deny({ deny: [], lift: targets, reason });
+        return printLines(targets.map((target) => `${describeTarget(target)} is no longer denied`));
+      }
+      await denySubjects(node, context, subjects, reason);
+      const holders = targets.every(isNode) ? [] : await denyKeys(options, targets);
+      for (const name of user) requireKnownUser(name, context, holders);
     });
   });

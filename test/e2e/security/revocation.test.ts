@@ -373,12 +373,39 @@ test('REV-05 a replacement works at once, until the next denial of its user', as
     for (const credential of earlier) assert.equal(await logsIn(2, credential), false);
     for (const credential of later) assert.equal(await logsIn(2, credential), true);
   }
-  const output = await run('deny', '--user', name, '--user', 'deny-usr');
+  const output = await run('deny', '--user', name);
   assert.match(output, /^the certificates of user:deny-user from before 20\S+Z are denied/);
   assert.match(output, /backdates to before the cutoff is refused.*renewals of a thief at its CA/s);
-  assert.match(output, /there is no user deny-usr.*Did you mean deny-user/);
   await run('deny', '--lift', '--user', name);
   assert.ok(await logsIn(follower, users.get(name)?.ours ?? assert.fail()));
+});
+
+test('REV-05 the CA does not certify a denied key again, but a new one', async () => {
+  const renew = (...args: string[]) =>
+    promisify(execFile)(process.execPath, [
+      certsProgram,
+      'renew',
+      ...args,
+      '--authority',
+      authority.path,
+    ]);
+  for (const option of ['--user', '--certificate']) {
+    // No user has this name, but the CA knows it, as it does that of a removed user.
+    const { cert, key } = issueOurs('former').tls;
+    const path = join(cluster.directory, 'former.crt');
+    writeFileSync(path, cert);
+    writeFileSync(path.replace(/crt$/, 'key'), key, { mode: 0o600 });
+    await run('deny', option, option === '--user' ? 'former' : path);
+    await assert.rejects(renew(path, '--reuse-key'), { code: 5, stderr: /user:former was denied/ });
+    await renew(path);
+  }
+});
+
+test('REV-05 denying a mistyped name fails', async () => {
+  const args = ['deny', '--user', 'deny-usr', '--config', nodeAt(follower).config];
+  const { code, stderr } = await stockade(args);
+  assert.equal(code, 1);
+  assert.match(stderr, /there is no user deny-usr.*Did you mean deny-user/s);
 });
 
 test(

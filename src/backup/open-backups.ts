@@ -25,7 +25,7 @@ import type { ArchiveIdentity } from './lineage/records.ts';
 import { ScheduledBackups } from './scheduled/scheduled-backups.ts';
 import { SharedStore } from './sharing/shared-store.ts';
 import type { Retention } from './store/catalog.ts';
-import { readStoreSettings } from './store/open-store.ts';
+import { readNodeStore } from './store/open-store.ts';
 import { StoreWatch } from './watch/store-watch.ts';
 
 export interface BackupsOptions
@@ -66,9 +66,7 @@ export const openBackups = ({
     const keepsRecord = config.backup.auto.rebuild || origin() !== undefined;
     return { cluster, record: keepsRecord ? { predecessor } : undefined };
   };
-  const store = () => readStoreSettings(path, storeFile);
-  // An invalid store file stops the start.
-  store();
+  const store = () => readNodeStore(path, config.node.data, storeFile);
   const context = { ...node, ...effects, identity: archiveIdentity, store };
   const startJob = () => {
     const job = startArchiveJob();

@@ -3,6 +3,7 @@
 // hashing run in other threads and processes.
 
 import { join } from 'node:path';
+import { readNodeStore } from '#backup/store/open-store.ts';
 import { tryRefresh } from '#base/configured-files/file-group.ts';
 import { removeTemporaryDirectories } from '#base/confinement/launch.ts';
 import { missingProtectionsHint } from '#base/confinement/protections.ts';
@@ -151,6 +152,9 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
     authFileRulesOf(config),
     config.auth.file,
   );
+  // An invalid store file stops the start, before the writer can empty a misplaced store.
+  const { store } = config.backup.auto;
+  if (store !== undefined) readNodeStore(store, config.node.data, outsideFiles.storeFile);
   // The writer changes the database as it opens it, which is before the log is opened.
   refuseNewerLog(files, join(config.node.data, 'raft'));
 

@@ -8,6 +8,7 @@ import { type FileReader, type FileSystem, readStart, systemFiles } from '#base/
 import { readPrivateFile } from '#base/io/private-path.ts';
 import { parseJsonFile } from '#base/json/schema.ts';
 import { closedObject, taggedUnion } from '#base/json/shapes.ts';
+import { isPrunedDirectory } from '#config/data-directory/linked-directories.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import type { BackupStore, S3Settings, StoreSettings } from './backup-store.ts';
 import { openDirectoryStore } from './directory-store.ts';
@@ -124,6 +125,16 @@ export const readStoreSettings = (path: string, files: FileReader): StoreSetting
     ...(recipients !== undefined && { recipients }),
     ...(identityFile !== '' && { identityFile: resolve(dirname(path), identityFile) }),
   };
+};
+
+/** As {@link readStoreSettings}, for the store of the node whose data directory is `data`. */
+export const readNodeStore = (path: string, data: string, files: FileReader): StoreSettings => {
+  const store = readStoreSettings(path, files);
+  if (store.kind !== 'directory' || !isPrunedDirectory(data, store.path)) return store;
+  throw invalidFile(
+    path,
+    `the node deletes the files in ${store.path}: move the store out of ${data}`,
+  );
 };
 
 /** Yields the files that {@link readStoreSettings} reads: the store file, and the CA it names. */

@@ -245,7 +245,7 @@ export const checkNode = async (options: CheckOptions): Promise<CheckReport> => 
       ...expiries.map((expiry) => checkExpiry(expiry, nowMs)),
       ...[...keys, auth, variables, ...extensions].map(({ line }) => line),
       ...checkAuthority(config, files),
-      ...(await checkBackupStore(config.backup.auto, running?.safety, files)),
+      ...(await checkBackupStore(config, running?.safety, files)),
       ...(await checkRestoreSource(config.restore.auto, identity?.hasLog === true, files)),
       ...uncheckedServices(config),
       checkConfinement(config),

@@ -3,7 +3,12 @@ import { requireMounted } from '#backup/lineage/predecessor.ts';
 import { requireWritable, storeTrialMsMax, withinTime } from '#backup/sharing/try-store.ts';
 import { type BackupStore, describeStore, type StoreSettings } from '#backup/store/backup-store.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
-import { readIdentities, readStoreSettings, withStore } from '#backup/store/open-store.ts';
+import {
+  readIdentities,
+  readNodeStore,
+  readStoreSettings,
+  withStore,
+} from '#backup/store/open-store.ts';
 import { CodedError } from '#base/errors.ts';
 import type { FileSystem } from '#base/io/file-system.ts';
 import type { NodeConfig } from '#config/config.ts';
@@ -24,14 +29,15 @@ const tryStore = async (
 
 /** If the running node has tried the same store, its result counts: it has to write there. */
 export const checkBackupStore = async (
-  { store: path, rebuild }: NodeConfig['backup']['auto'],
+  { backup, node }: NodeConfig,
   safety: SafetyReport | undefined,
   files: FileSystem,
 ): Promise<readonly CheckLine[]> => {
   const what = 'backup store';
+  const { store: path, rebuild } = backup.auto;
   if (path === undefined) return [];
   try {
-    const settings = readStoreSettings(path, files);
+    const settings = readNodeStore(path, node.data, files);
     // Only a rebuild needs the key. Otherwise the operator may keep it off the node.
     if (rebuild) readIdentities(settings.identityFile, files);
     const passed = (who: string): CheckLine =>

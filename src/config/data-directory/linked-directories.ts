@@ -27,6 +27,10 @@ const directories: Readonly<Record<string, Use>> = {
   'spill/writer': 'scratch',
 };
 
+/** Whether the node deletes files at this absolute path. Links in the path are not resolved. */
+export const isPrunedDirectory = (dataDirectory: string, path: string): boolean =>
+  Object.keys(directories).some((name) => `${path}/`.startsWith(join(dataDirectory, name, '/')));
+
 /** @throws CodedError `data_directory_foreign`, which names the link */
 export const refuseLinkedDirectories = (dataDirectory: string, files: FileSystem): void => {
   for (const [name, use] of Object.entries(directories)) {

@@ -66,6 +66,23 @@ test('run, check and recover name the link and advise a mount, and delete nothin
   }
 });
 
+test('run and check refuse a store in a directory that the node empties, and delete nothing', async (t) => {
+  const { config, data } = await prepareNode();
+  const [path, file] = [join(data, 'backups'), join(dirname(config), 'store.json')];
+  mkdirSync(path, { mode: 0o700, recursive: true });
+  writeFileSync(join(path, 'precious'), '');
+  writeFileSync(file, JSON.stringify({ type: 'directory', path }), { mode: 0o600 });
+  const options = ['--config', config, '--backup.auto.store', file, '--backup.auto.interval', '1h'];
+  for (const name of ['run', 'check']) {
+    const command = new RunningCommand([name, ...options]);
+    t.after(() => command.stop());
+    const [outcome] = await command.waitForOutput(/move the store out of|"serving"/);
+    assert.equal(outcome, 'move the store out of');
+    assert.equal(await command.waitForExit(), 78);
+    assert.deepEqual(readdirSync(path), ['precious']);
+  }
+});
+
 test('a link that appears while the node runs is not followed either', (t) => {
   const [data, target] = [temporaryDirectory(t), precious(t)];
   const isLink = { code: 'data_directory_foreign', message: /is a symbolic link/ };

@@ -1,8 +1,8 @@
 // The errors of loads, which the load process, API servers and the command must agree on.
 import { CodedError, type ErrorCode } from '#base/errors.ts';
 
-/** SQLite's messages may quote a value of any length. */
-const reasonCharactersMax = 300;
+/** SQLite's messages may quote a value of any length. Ours fit, with the advice at their end. */
+const reasonCharactersMax = 1000;
 
 const excerptOf = (reason: string): string =>
   reason.slice(0, reasonCharactersMax).replaceAll(/\p{Cc}/gu, ' ');

@@ -336,6 +336,8 @@ export class ShellSession {
       await this.write(formatRows(result, this.format));
     } else if (result.kind === 'failed') {
       this.#shouldSuggestRestore ||= result.code === 'TRANSACTION_TIMEOUT';
+      // A load would violate the constraint too.
+      if (result.code?.startsWith('SQLITE_CONSTRAINT')) this.#shouldSuggestRestore = false;
       const hint = result.code === 'NO_LEADER' ? `\n  ${noLeaderHint}` : '';
       this.#fail(result.message + hint);
     } else if (this.state.changes && result.changes > 0) {

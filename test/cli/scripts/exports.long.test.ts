@@ -113,3 +113,19 @@ test("Prisma's file for a rebuilt parent keeps the children in every way", async
   const loads = [target.restore, onCopy, target.restoreInSteps, target.shell];
   await assertLoads(text, contentAfter(...setup, text), loads, setup);
 });
+
+test('a refused DROP ends with its own advice, whichever command has sent it', async () => {
+  const [parent, child] = ['organization_memberships', 'organization_membership_invitations'];
+  await target.reset([
+    `CREATE TABLE ${parent}(id INTEGER PRIMARY KEY)`,
+    `CREATE TABLE ${child}(id REFERENCES ${parent} ON DELETE CASCADE)`,
+    ...[parent, child].map((table) => `INSERT INTO ${table} VALUES (1)`),
+  ]);
+  // It begins like a dump, as the files of drizzle-kit do.
+  const text = `PRAGMA foreign_keys=OFF;\nPRAGMA foreign_keys=ON;\nDROP TABLE ${parent};\n`;
+  for (const send of [target.restore, target.restoreInSteps, target.shell]) {
+    const error = (await send(text)) ?? '';
+    assert.ok(error.includes(`first run DELETE FROM "${parent}"`), error);
+    assert.doesNotMatch(error, /\.restore/);
+  }
+});

@@ -89,8 +89,22 @@ const withoutMisquotedValues = (line: string): string => {
   return parts.join('');
 };
 
+/**
+ * After an unescaped quote, as in `'O'Brien'`, values stand outside the strings. Any string may be
+ * the broken one, so such a text ends at its first.
+ */
+const withoutStrayQuotes = (text: string): string => {
+  const strings = tokensOf(text).filter(({ start }) => text[start] === "'");
+  const isBroken = strings.some(({ kind, end }) =>
+    kind === 'string' ? /\w/.test(text[end] ?? '') : text.length <= scannedCharactersMax,
+  );
+  return isBroken ? `${text.slice(0, strings[0]?.start)}?…` : text;
+};
+
 const redact = (text: string, hidden: HiddenQuotes): string => {
-  const line = redactSql(withoutRecordedError(text), hidden === 'all', scannedCharactersMax);
+  const sql = withoutRecordedError(text);
+  const shown = hidden === 'none' ? sql : withoutStrayQuotes(sql);
+  const line = redactSql(shown, hidden === 'all', scannedCharactersMax);
   return hidden === 'misquoted' ? withoutMisquotedValues(line) : line;
 };
 

@@ -114,6 +114,8 @@ test('no literal is kept, whether the statement succeeds or fails', async (t) =>
     `DELETE FROM t; SELECT "secret" "secret" "secret"`,
     `SELECT "secret" FROM missing`,
     `SELECT 'secret`,
+    `INSERT INTO t VALUES ('O'secret', 'D'Arcy')`,
+    `INSERT INTO t VALUES ('James' secret', 'secret')`,
     `SELECT '${'secret '.repeat(2000)}'`,
   ];
   for (const text of texts)

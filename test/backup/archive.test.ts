@@ -296,7 +296,8 @@ test('BAK-04: history shows who wrote what, and restore saves the state before i
   const prefix = `${index}  2030-01-01T00:00:07.000Z  eve  DELETE FROM`;
   const line = `${prefix} t WHERE a NOT IN (?, ?, ?, ?, ?) OR 1  [9223372036854775807, 1.0, x'01ff', NULL, 'it''s\\n\\u001b[2J']\n`;
   assert.equal(await history('--user', 'eve'), `${line}${prefix} a\n`);
-  for (const text of ["IT'S", 'from t where']) assert.equal(await history('--text', text), line);
+  for (const text of ["IT'S", 'from t where', "1.0, x'01ff', null"])
+    assert.equal(await history('--text', text), line);
   const period = ['--since', formatTime(baseMs + 2000), '--until', '2030-01-01T01:00:03+01:00'];
   const writes = (await history(...period, '--json'))
     .trim()

@@ -59,11 +59,15 @@ export class WriteFilter {
   }
 }
 
-const contains = ({ sql, positional, named }: ArchivedStatement, text: string): boolean =>
-  text === '' ||
-  [sql, ...positional, ...named.map(([, value]) => value)].some((value) =>
+const contains = ({ sql, positional, named }: ArchivedStatement, text: string): boolean => {
+  if (text === '') return true;
+  // Most literals have become parameters, but the user knows the statement as it was sent.
+  const literals = positional.map(describeValue).values();
+  const sent = sql.replaceAll('?', () => literals.next().value ?? '?');
+  return [sql, sent, ...positional, ...named.map(([, value]) => value)].some((value) =>
     searchable(typeof value === 'string' ? value : describeValue(value)).includes(searchable(text)),
   );
+};
 
 /** A statement is found by the text that is printed, which has no line breaks. */
 const searchable = (text: string): string => text.replaceAll(/\s+/g, ' ').toLowerCase();

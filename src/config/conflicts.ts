@@ -59,7 +59,7 @@ const checkDiscovery = ({ cluster }: Settings): void => {
   refuseIf(
     isKeyValueStore && !isSet(config),
     `cluster.discovery.mode is ${mode}, but cluster.discovery.config is not set`,
-    `Set it to a file that contains the address of ${mode}.`,
+    `Set it to a file that contains the URLs of ${mode}.`,
   );
   refuseIf(
     !isKeyValueStore && !isSet(name),

@@ -37,7 +37,7 @@ const pages: readonly PageEntry[] = [
   },
 ];
 
-/** Any site can link here, so an address only chooses what is shown, as in `#/tables/Album`. */
+/** Any site can link here, so a URL only chooses what is shown, as in `#/tables/Album`. */
 const routeOf = (hash: string) => {
   const [, name = '', argument = '', search = ''] = /^#\/(\w+)\/?([^?]*)\??(.*)$/.exec(hash) ?? [];
   try {

@@ -167,7 +167,7 @@ export interface NodeView {
   readonly history: string;
 }
 
-/** The leader's name and addresses. */
+/** The leader's name, URL and peer address. */
 export type LeaderView = Pick<MemberRecord, 'name' | 'apiUrl' | 'peerAddress'>;
 
 /** A write for the leader to execute and replicate. */

@@ -163,7 +163,7 @@ const connectionError = (
         { hint: `${certificateHint(error.code, ca)} No request was sent.`, cause: error },
       )
     : new CodedError('unreachable', `${url.origin} cannot be reached: ${error.message}`, {
-        hint: 'Check the address and that the node is running: stockade status',
+        hint: 'Check the URL, and that the node is running: stockade status',
         cause: error,
       });
 

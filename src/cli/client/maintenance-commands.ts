@@ -74,7 +74,7 @@ const parseRunningRequests = (text: string): RequestList => {
   const list = parseMessage(requestList, text);
   if (list !== undefined) return list;
   throw new CodedError('bad_request', 'the response is not a list of requests', {
-    hint: 'Check that this address belongs to a Stockade node of the same version.',
+    hint: 'Check that this URL belongs to a Stockade node of the same version.',
   });
 };
 

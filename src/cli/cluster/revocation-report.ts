@@ -52,7 +52,7 @@ export const describeCutoffs = (
   if (entries.length === 0) return [];
   const aheadMs = Math.max(...entries.map(firstValidMsOf)) - Date.now();
   return [
-    "a certificate is judged by its notBefore, which its CA's clock sets:",
+    "the cutoff applies to a certificate's notBefore, which its CA's clock sets:",
     '  a replacement from stockade-certs works at once; give it a new key',
     '  a replacement that another CA backdates to before the cutoff is refused',
     '  a later certificate logs in, so stop the renewals of a thief at its CA, and then repeat: stockade deny --user NAME',

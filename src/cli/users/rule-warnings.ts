@@ -1,5 +1,5 @@
 // Finds table rules that will not do what their author expects. The node analyzes a few statements
-// on each table, without running them, and the rules judge the results as they would a request.
+// on each table, without running them, and the rules check the results as they would a request.
 // These are only warnings, because users are often created before the first migration.
 
 import { inform } from '#base/command-line/process-io.ts';

@@ -110,7 +110,7 @@ export const ClusterPage = () => {
   );
 };
 
-/** A member chooses its own address, so that must not be able to run a script. */
+/** A member chooses its own URL, so that must not be able to run a script. */
 const MemberLink = ({ id, api_addr: url }: Member) =>
   url?.startsWith('https://') ? <a href={`${url}/console/#/cluster`}>{id}</a> : id;
 
@@ -227,7 +227,7 @@ const Members = ({ members }: { readonly members: readonly Member[] }) => (
         Lag: ({ lag_entries: lag }) => (lag === undefined ? '–' : formatCount(lag)),
         'Round trip': ({ reachable, time = 0 }) => (reachable ? formatDuration(time * 1000) : '–'),
         Version: ({ version }) => version || '–',
-        Address: ({ api_addr: url }) => <code>{url}</code>,
+        URL: ({ api_addr: url }) => <code>{url}</code>,
       }}
     />
   </Card>

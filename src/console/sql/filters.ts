@@ -1,4 +1,4 @@
-// Filters on the rows of a table. They come from the address, which any site can choose, so a
+// Filters on the rows of a table. They come from the URL, which any site can choose, so a
 // column must exist, and a value reaches SQL only as a literal that was checked or made here.
 import { canFollow, childConditionOf, type ForeignKey } from './foreign-keys.ts';
 import { columnOf, type Table } from './table.ts';

@@ -136,7 +136,7 @@ export interface Login {
   readonly subject?: string;
   /** Serial number of the client certificate. */
   readonly serial?: string | undefined;
-  /** With `serial`: what else the deny list needs to judge the certificate. */
+  /** With `serial`: what else the deny list needs to check the certificate. */
   readonly issuance?: Issuance | undefined;
   /** The user's rights now, or undefined if the credential would no longer be accepted. */
   readonly current: () => Principal | undefined;

@@ -79,7 +79,7 @@ export const issuedMsOf = ({ validFromDate, issuer }: X509Certificate): number =
 export const firstValidMsOf = ({ deniedMs }: DeniedRecord): number =>
   (Math.floor(deniedMs / 1000) + 1) * 1000;
 
-/** The fields by which the deny-list judges the certificate of a client. */
+/** The fields by which the deny list checks the certificate of a client. */
 export interface IssuedCertificate extends CertificateId {
   /** See {@link issuedMsOf}. */
   readonly issuedMs: number;

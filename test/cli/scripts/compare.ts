@@ -10,7 +10,7 @@ export interface Targets {
   readonly withoutKeys: Target;
 }
 
-export interface Verdict {
+export interface Comparison {
   readonly way: string;
   /** What happened, in words that are the same for all cases of a kind. */
   readonly outcome: string;
@@ -41,9 +41,9 @@ export const compareCase = async (
   { foreignKeys, setup, script: original }: ScriptCase,
   seed: number,
   only?: RegExp,
-): Promise<readonly Verdict[]> => {
+): Promise<readonly Comparison[]> => {
   const target = foreignKeys ? targets.withKeys : targets.withoutKeys;
-  const verdicts: Verdict[] = [];
+  const comparisons: Comparison[] = [];
   let content = '';
   for (const [at, way] of ways.entries()) {
     const draw = drawFrom(100 * seed + at);
@@ -58,7 +58,7 @@ export const compareCase = async (
     if (content !== expected.states[0]?.content) await target.reset(setup);
     const error = await way.run(target, script, draw);
     content = await target.content();
-    const [outcome, isAllowed] = judge(way, script, expected, error, content);
+    const [outcome, isAllowed] = classify(way, script, expected, error, content);
     const fault = [
       `foreign keys ${foreignKeys ? 'on' : 'off'}; ${setup.join('; ')}`,
       `script: ${script.map((sql) => sql.slice(0, 200)).join('; ')}`,
@@ -66,12 +66,12 @@ export const compareCase = async (
       `content:\n${content}`,
       `SQLite, ${expected.ending} after ${expected.states.length - 1} statements:\n${expected.states.at(-1)?.content}`,
     ].join('\n');
-    verdicts.push({ way: way.name, outcome, fault: isAllowed ? undefined : fault });
+    comparisons.push({ way: way.name, outcome, fault: isAllowed ? undefined : fault });
   }
-  return verdicts;
+  return comparisons;
 };
 
-const judge = (
+const classify = (
   way: Way,
   script: readonly string[],
   { states, ending }: Expectation,

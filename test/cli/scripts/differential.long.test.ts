@@ -1,7 +1,7 @@
 // A script has the effect that it has in SQLite, or it fails, whichever way it is sent.
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import { compareCase, type Verdict } from './compare.ts';
+import { type Comparison, compareCase } from './compare.ts';
 import { caseOf } from './generate.ts';
 import { knownCases } from './known-cases.ts';
 import { openTarget } from './target.ts';
@@ -11,8 +11,8 @@ const targets = {
   withoutKeys: await openTarget({ after }, false),
 };
 
-const assertAllowed = (verdicts: readonly Verdict[]): void => {
-  for (const { way, outcome, fault } of verdicts)
+const assertAllowed = (comparisons: readonly Comparison[]): void => {
+  for (const { way, outcome, fault } of comparisons)
     assert.equal(fault, undefined, `${way}: ${outcome}\n${fault}`);
 };
 

@@ -3,7 +3,7 @@
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { buildOfCommit } from '#test/e2e/support/old-release.ts';
-import { compareCase, type Verdict } from './compare.ts';
+import { type Comparison, compareCase } from './compare.ts';
 import { caseOf } from './generate.ts';
 import { knownCases } from './known-cases.ts';
 import { openTarget } from './target.ts';
@@ -27,8 +27,8 @@ const targets = {
 };
 const only = values.only === undefined ? undefined : new RegExp(values.only);
 const counts = new Map<string, number>();
-const report = (name: string, verdicts: readonly Verdict[]): void => {
-  for (const { way, outcome, fault } of verdicts) {
+const report = (name: string, comparisons: readonly Comparison[]): void => {
+  for (const { way, outcome, fault } of comparisons) {
     const kind = fault === undefined ? outcome : `FAULT in ${way}: ${outcome}`;
     counts.set(kind, (counts.get(kind) ?? 0) + 1);
     if (fault === undefined) continue;

@@ -1,4 +1,4 @@
-// What the tables page shows, as an address such as `#/tables/Track?eq.GenreId=1&desc=Name&page=2`.
+// What the tables page shows, as in the URL `#/tables/Track?eq.GenreId=1&desc=Name&page=2`.
 import type { Filter } from '#console/sql/filters.ts';
 import type { Sort } from '#console/sql/table.ts';
 

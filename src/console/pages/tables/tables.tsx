@@ -150,7 +150,7 @@ const TableView = (props: {
   const seesSchema = mayReadSchema();
   const { value: table, error } = useLoad(
     async (signal) => {
-      // The name comes from the address. SQLite would also take that of a table-valued function.
+      // The name comes from the URL. SQLite would also take that of a table-valued function.
       if (!schema.tables.some((each) => each.name === name))
         throw new Error(
           `There is no table ${name}${listedTables() ? ' in your table rules' : ''}.`,

@@ -8,6 +8,7 @@ import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { refusal } from '#test/backup/support.ts';
 import { interactiveOf, requestOf } from '#test/db/support.ts';
 import { stockade } from '#test/e2e/support/cluster.ts';
+import { isFullSize } from '#test/support/full-size.ts';
 import { Incident, loadKinds, shop, withNumbers } from './support.ts';
 
 const hostileName = '"t\n""; DROP TABLE tag; --"';
@@ -217,8 +218,10 @@ test('an undo passes checkpoints and a VACUUM, keeps counters, and can be undone
   assert.deepEqual(incident.state(), damaged);
 });
 
-test('a delete of 100,000 rows is a long load, which fails as a whole if a key was taken', async (t) => {
-  const fill = `${withNumbers(100_000)} INSERT INTO customer SELECT i + 2, i, hex(randomblob(80)) FROM n`;
+test('a delete of 16 MB is a long load, which fails as a whole if a key was taken', async (t) => {
+  const rows = isFullSize ? 100_000 : 2000;
+  const lastId = rows + 2;
+  const fill = `${withNumbers(rows)} INSERT INTO customer SELECT i + 2, i, hex(randomblob(${8e6 / rows})) FROM n`;
   const incident = await Incident.open(t, shop, fill);
   const before = incident.state();
   const index = incident.writeAs('thief', 'DELETE FROM customer');
@@ -231,11 +234,11 @@ test('a delete of 100,000 rows is a long load, which fails as a whole if a key w
     '--output',
     '-',
   ]);
-  assert.match(stderr, /customer +100002 .*writes will wait or fail.*a gap/s);
+  assert.match(stderr, new RegExp(`customer +${lastId} .*writes will wait or fail.*a gap`, 's'));
   assert.doesNotMatch(stderr, /, [12]?\d s$/m, 'a log gets a line of progress only every 30 s');
-  incident.writeAs('app', 'INSERT INTO customer(id) VALUES (100002)');
+  incident.writeAs('app', `INSERT INTO customer(id) VALUES (${lastId})`);
   assert.match(await incident.apply(script, 'long'), /UNIQUE/);
-  assert.deepEqual(incident.query('SELECT id FROM customer'), [[100_002]]);
+  assert.deepEqual(incident.query('SELECT id FROM customer'), [[lastId]]);
   incident.writeAs('app', 'DELETE FROM customer');
   assert.equal(await incident.apply(script, 'long'), '');
   assert.deepEqual(incident.state(), before);

@@ -6,6 +6,7 @@ import { isBodyless } from '#http/plugins/bodies.ts';
 import { parameterSchemas } from '#http/query-parameters.ts';
 import { type RouteInfo, routes } from '#test/http/route-list.ts';
 import { codeOf } from './documented.ts';
+import { localLoadsIn } from './local-load.ts';
 import {
   openTestApiServer,
   type SendOptions,
@@ -86,6 +87,7 @@ const bodyFor = (route: RouteInfo, method: string): SendOptions =>
 
 test('no parameter or path value causes an internal error', async (context) => {
   const apiServer = await setUp(context);
+  apiServer.backend.openLoad = localLoadsIn(apiServer.backend);
   for (const { route, method } of operations) {
     const names = route.parameters;
     const withValues = names.filter((name) => !flags.includes(name));
@@ -104,10 +106,14 @@ test('no parameter or path value causes an internal error', async (context) => {
 
 test('no body causes an internal error', async (context) => {
   const apiServer = await setUp(context);
+  const { backend } = apiServer;
+  const { openLoad } = backend;
   for (const { route, method } of operations) {
     if (isBodyless(method)) continue;
     for (const body of bodies) {
       for (const headers of [{}, json, { 'Content-Type': 'text/plain' }]) {
+        // The load process never sees the headers, so it gets each body only once.
+        backend.openLoad = headers === json ? openLoad : localLoadsIn(backend);
         const path = `${route.path.replace(':id', 'x')}?timeout=20ms`;
         const label = `${path} ${String(body).slice(0, 40)}`;
         assertWellFormed(

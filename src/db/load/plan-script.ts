@@ -2,7 +2,7 @@
 // text can be one ordinary write request or must run on a private copy of the database.
 import { openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { leadingKeywords, type ScriptStatement } from './read-script.ts';
-import { type ScriptPlan, scanScript } from './scan-script.ts';
+import { type RequestLimits, type ScriptPlan, scanScript } from './scan-script.ts';
 
 /** Whether a statement stops in the middle of a token or a clause. */
 const isIncomplete = (text: string): boolean => {
@@ -21,5 +21,7 @@ const isIncomplete = (text: string): boolean => {
 };
 
 /** @throws CodedError `bad_request` for a truncated script */
-export const planScript = (statements: Iterable<ScriptStatement>): ScriptPlan =>
-  scanScript(statements, isIncomplete);
+export const planScript = (
+  statements: Iterable<ScriptStatement>,
+  limits?: RequestLimits,
+): ScriptPlan => scanScript(statements, isIncomplete, limits);

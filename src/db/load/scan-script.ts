@@ -48,6 +48,14 @@ export interface ScriptPlan {
   readonly commits: boolean;
 }
 
+/** SQL text within both limits is short. */
+export interface RequestLimits {
+  readonly bytesMax: number;
+  readonly statementsMax: number;
+}
+
+const defaultLimits = { bytesMax: loadRequestBytesMax, statementsMax: loadRequestStatementsMax };
+
 const schemaTable = /^sqlite_(?:schema|master)$/;
 const dumpBoilerplate = /^(?:PRAGMA foreign_keys=OFF|BEGIN TRANSACTION|COMMIT)$/;
 const statisticsTable = /^sqlite_stat[1-4]$/;
@@ -138,7 +146,7 @@ class RequestBuilder {
   #hasCounters = false;
   readonly #shadowPrefixes: string[] = [];
 
-  add({ text, line }: ScriptStatement, action: ScriptAction): void {
+  add({ text, line }: ScriptStatement, action: ScriptAction, limits: RequestLimits): void {
     if (action.kind === 'skip') return;
     this.#parts?.push({ text, action });
     this.bytes += Buffer.byteLength(text);
@@ -149,7 +157,7 @@ class RequestBuilder {
     }
     if (action.kind === 'create-table') this.#hasCounters ||= /\bAUTOINCREMENT\b/i.test(text);
     if (this.#isShadow(action)) this.shadowLine ??= line;
-    const isLong = this.bytes > loadRequestBytesMax || this.count > loadRequestStatementsMax;
+    const isLong = this.bytes > limits.bytesMax || this.count > limits.statementsMax;
     // rqlite dumps tables by name, so sqlite_sequence may not exist yet.
     const lacksCounters = action.kind === 'set-counter' && !this.#hasCounters;
     if (isLong || lacksCounters || this.needsCopy) this.#parts = undefined;
@@ -180,6 +188,7 @@ class RequestBuilder {
 export const scanScript = (
   statements: Iterable<ScriptStatement>,
   isIncomplete: (lastStatement: string) => boolean,
+  limits: RequestLimits = defaultLimits,
 ): ScriptPlan => {
   const request = new RequestBuilder();
   const seenKinds = new Set<string>();
@@ -194,7 +203,7 @@ export const scanScript = (
     if (action.kind === 'commit' || action.kind === 'rollback') openedOnLine = undefined;
     if (action.kind !== 'other') seenKinds.add(action.kind);
     else seenKinds.add(/^(?:DELETE|UPDATE|REPLACE|ALTER)$/.test(action.verb) ? 'change' : 'other');
-    request.add(statement, action);
+    request.add(statement, action, limits);
   }
   if (openedOnLine !== undefined) {
     throw scriptError(openedOnLine, 'this transaction has no COMMIT; the text may be truncated');

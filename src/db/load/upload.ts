@@ -24,10 +24,12 @@ import { planScript } from './plan-script.ts';
 import { planWrite, type WriteOptions } from './plan-write.ts';
 import { readScript, type ScriptStatement } from './read-script.ts';
 import { runScript } from './run-script.ts';
-import type { ScriptPlan } from './scan-script.ts';
+import type { RequestLimits, ScriptPlan } from './scan-script.ts';
 
 export interface UploadOptions extends FileEffects {
   readonly dataDirectory: string;
+  /** By default, those of base/limits.ts. */
+  readonly requestLimits?: RequestLimits | undefined;
 }
 
 /** How the input is loaded; see docs/internals/formats/load.md. */
@@ -120,7 +122,7 @@ export class Upload {
         'Dump again, or use .recover.',
       );
     }
-    const script = planScript(this.#statements());
+    const script = planScript(this.#statements(), this.#options.requestLimits);
     this.#script = { ...script, replace };
     if (replace) {
       if (script.commits) return { kind: 'replace', bytes };

@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { after, test } from 'node:test';
-import { loadRequestStatementsMax } from '#base/limits.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
+import { smallRequestLimits } from '#test/http/local-load.ts';
 import { expectationOf } from './oracle.ts';
 import { openTarget } from './target.ts';
 
-const target = await openTarget({ after }, true);
+const target = await openTarget({ after }, true, { requestLimits: smallRequestLimits });
 
 const onCopy = async (text: string) => {
   const response = await target.send('/db/load?plan=copy', text);
@@ -17,7 +17,9 @@ const onCopy = async (text: string) => {
 const contentAfter = (...texts: readonly string[]) =>
   expectationOf(texts, [], { foreignKeys: false, hasLastingDeferral: false }).states[0]?.content;
 
-const sizes = [90, loadRequestStatementsMax + 1];
+const sizes = [smallRequestLimits.statementsMax / 2, smallRequestLimits.statementsMax + 1];
+/** More than one step holds. */
+const rowsInTwoSteps = 10_500;
 
 /** Each row refers to the last of its `span` rows. */
 const staff = (rows: number, span = rows): readonly string[] => [
@@ -43,7 +45,7 @@ const assertLoads = async (
 };
 
 test('a dump of sqlite3 loads in every way', requires('sqlite3'), async () => {
-  for (const rows of sizes) {
+  for (const rows of [...sizes, rowsInTwoSteps]) {
     const sql = `${staff(rows).join(';')};`;
     const text = execFileSync('sqlite3', { input: `${sql}\n.dump`, maxBuffer: 2 ** 26 }).toString();
     const expected = contentAfter('CREATE TABLE old(a)', sql);
@@ -62,8 +64,7 @@ const d1Export = (rows: number): string =>
 test("an export in D1's form loads, although rows come before their parents", async () => {
   for (const rows of sizes) {
     const expected = contentAfter('CREATE TABLE old(a)', ...staff(rows));
-    const inOneStep = rows < 10_000 ? [target.restoreInSteps] : [];
-    await assertLoads(d1Export(rows), expected, [target.restore, onCopy, ...inOneStep]);
+    await assertLoads(d1Export(rows), expected, [target.restore, onCopy, target.restoreInSteps]);
   }
 });
 
@@ -77,7 +78,7 @@ test('the advice about foreign keys makes a failed import succeed', async () => 
     assert.match((await load(short)) ?? '', /line 3 .*PRAGMA foreign_keys=OFF;\\?" at the top/);
     assert.equal(await load(`PRAGMA foreign_keys=OFF;\n${short}`), undefined);
   }
-  const late = [...staff(10_500, 1), ...child, ...parent];
+  const late = [...staff(rowsInTwoSteps, 1), ...child, ...parent];
   const lines = ['BEGIN', ...late, 'COMMIT'].map((sql) => `${sql};`);
   await target.reset(['CREATE TABLE old(a)']);
   const error = (await target.restoreInSteps(lines.join('\n'))) ?? '';

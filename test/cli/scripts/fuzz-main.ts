@@ -22,8 +22,8 @@ const cleanups: (() => unknown)[] = [];
 const context = { after: (cleanup: () => unknown) => void cleanups.push(cleanup) };
 const root = values.commit === undefined ? undefined : join(buildOfCommit(values.commit), '..');
 const targets = {
-  withKeys: await openTarget(context, true, root),
-  withoutKeys: await openTarget(context, false, root),
+  withKeys: await openTarget(context, true, { root }),
+  withoutKeys: await openTarget(context, false, { root }),
 };
 const only = values.only === undefined ? undefined : new RegExp(values.only);
 const counts = new Map<string, number>();

@@ -6,7 +6,8 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { mock, type TestContext } from 'node:test';
 import { systemEffects } from '#base/io/effects.ts';
-import type { LoadJob } from '#protocol/backend.ts';
+import type { RequestLimits } from '#db/load/scan-script.ts';
+import { loadJobOf } from '#test/http/local-load.ts';
 import { contentFrom, objectsSql, type Rows } from './oracle.ts';
 
 /** The modules that are compared, which 1.5 has too. */
@@ -31,11 +32,16 @@ const modulePaths = [
 /** Each method that runs a script returns its error, or undefined if it has succeeded. */
 export type Target = Awaited<ReturnType<typeof openTarget>>;
 
-/** @param root of a source tree with its dependencies */
+interface TargetOptions {
+  /** Of a source tree with its dependencies. */
+  readonly root?: string | undefined;
+  readonly requestLimits?: RequestLimits;
+}
+
 export const openTarget = async (
   context: { readonly after: (cleanup: () => unknown) => void },
   foreignKeys: boolean,
-  root = join(import.meta.dirname, '../../..'),
+  { root = join(import.meta.dirname, '../../..'), requestLimits }: TargetOptions = {},
 ) => {
   const loaded = await Promise.all(modulePaths.map((path) => import(join(root, path))));
   const modules: Modules = Object.assign({}, ...loaded);
@@ -44,7 +50,8 @@ export const openTarget = async (
     apiServer: { foreignKeys },
   });
   const { backend } = server;
-  backend.openLoad = () => Promise.resolve(loadJobIn(modules, backend.directory));
+  const uploadOptions = { ...systemEffects, dataDirectory: backend.directory, requestLimits };
+  backend.openLoad = () => Promise.resolve(loadJobOf(new modules.Upload(uploadOptions)));
   const client = new modules.ApiClient({
     url: new URL(`https://127.0.0.1:${server.port}`),
     ca: server.certificate.ca,
@@ -132,29 +139,4 @@ const asCommand = async (work: () => Promise<void>): Promise<string | undefined>
       for (const handler of process.listeners(signal))
         if (!handlers.includes(handler)) process.off(signal, handler);
   }
-};
-
-/** What the load process does. Starting one would cost more than all the rest of a case. */
-const loadJobIn = ({ Upload }: Modules, dataDirectory: string): LoadJob => {
-  const upload = new Upload({ dataDirectory, ...systemEffects });
-  let isOpen = true;
-  return {
-    receive: async (chunks, options) => {
-      for await (const chunk of chunks) upload.write(chunk);
-      return upload.plan(options);
-    },
-    build: async () => {
-      const file = await upload.build(Date.now());
-      const read = (position: number, bytes: number) => {
-        const into = Buffer.alloc(bytes);
-        return Promise.resolve(into.subarray(0, upload.read(into, position)));
-      };
-      return { ...file, warning: '', digest: Buffer.from(file.digest, 'hex'), read };
-    },
-    release: () => {
-      if (isOpen) upload.close();
-      isOpen = false;
-      return Promise.resolve();
-    },
-  };
 };

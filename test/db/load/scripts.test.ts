@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { systemFiles } from '#base/io/file-system.ts';
+import { loadRequestBytesMax, loadRequestStatementsMax } from '#base/limits.ts';
 import { dumpSql } from '#db/backup/dump-sql.ts';
 import { convertFile } from '#db/load/convert-file.ts';
 import { planScript } from '#db/load/plan-script.ts';
@@ -226,6 +227,14 @@ test('a short dump is one request, without statistics, that keeps the counters o
   const removal = "DELETE FROM sqlite_sequence WHERE name = 't'";
   assert.deepEqual(request?.split(';\n'), ['BEGIN', create, removal, counter, 'COMMIT']);
   assert.equal(requestOf(dumpSampleWith((engine) => foreignDump(engine, 'sqlite3'))), undefined);
+});
+
+test('text is one request up to its limits of statements and bytes', () => {
+  const ofBytes = (bytes: number): string => `SELECT '${'x'.repeat(bytes - "SELECT ''".length)}'`;
+  assert.ok(requestOf('SELECT 1;'.repeat(loadRequestStatementsMax)) !== undefined);
+  assert.ok(requestOf('SELECT 1;'.repeat(loadRequestStatementsMax + 1)) === undefined);
+  assert.ok(requestOf(ofBytes(loadRequestBytesMax)) !== undefined);
+  assert.ok(requestOf(ofBytes(loadRequestBytesMax + 1)) === undefined);
 });
 
 test('statements that only resemble those of a dump are left for SQLite', () => {

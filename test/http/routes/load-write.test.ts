@@ -2,16 +2,19 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { systemFiles } from '#base/io/file-system.ts';
-import {
-  loadRequestBytesMax,
-  loadRequestStatementsMax,
-  loadSchemaChangesMax,
-} from '#base/limits.ts';
+import { loadSchemaChangesMax } from '#base/limits.ts';
 import { dumpSql } from '#db/backup/dump-sql.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { refused } from '#protocol/write-request.ts';
+import { localLoadsIn, smallRequestLimits } from '#test/http/local-load.ts';
 import { jsonOf, openTestApiServer, type TestApiServer } from '#test/http/test-api-server.ts';
+
+const openWithSmallLimits = async (t: TestContext, foreignKeys = false) => {
+  const server = await openTestApiServer(t, { foreignKeys });
+  server.backend.openLoad = localLoadsIn(server.backend, smallRequestLimits);
+  return server;
+};
 
 const load = async (server: TestApiServer, body: string, query = '', key?: string) => {
   const headers = key === undefined ? {} : { 'Idempotency-Key': key };
@@ -48,23 +51,26 @@ const countWork = ({ backend }: TestApiServer) => {
   return counts;
 };
 
+/** Enough for a plan of several parts. */
+const rowCount = 2000;
+
 const rowsOf = (statement: (at: number) => string): string =>
-  Array.from({ length: loadRequestStatementsMax }, (_, at) => `${statement(at)};`).join('');
+  Array.from({ length: rowCount }, (_, at) => `${statement(at)};`).join('');
 
 /** One line that makes a text long. */
-const padding = `CREATE TABLE pad(a);INSERT INTO pad VALUES('${'x'.repeat(loadRequestBytesMax)}');DROP TABLE pad;`;
+const padding = `CREATE TABLE pad(a);INSERT INTO pad VALUES('${'x'.repeat(smallRequestLimits.bytesMax)}');DROP TABLE pad;`;
 
 test('an import replicates one entry of its own size, however large the database is', async (t) => {
   const row = (at: number) =>
     `BEGIN; INSERT INTO more VALUES(${at % 3 ? at : 'NULL'},${at}.10000000000000000555,'${'x'.repeat(200)}'); COMMIT`;
   const script = `CREATE TABLE more(a, b, c); ${rowsOf(row)}`;
   const costIn = async (megabytes: number) => {
-    const server = await openTestApiServer(t);
+    const server = await openWithSmallLimits(t);
     await load(server, `CREATE TABLE old AS SELECT randomblob(${megabytes}e6)`);
     const counts = countWork(server);
     assert.equal(
       await load(server, script),
-      '{"results":[{"last_insert_id":20000,"rows_affected":1}]}',
+      `{"results":[{"last_insert_id":${rowCount},"rows_affected":1}]}`,
     );
     return counts;
   };
@@ -75,7 +81,7 @@ test('an import replicates one entry of its own size, however large the database
 });
 
 const openTwo = async (t: TestContext) => {
-  const open = () => openTestApiServer(t, { foreignKeys: true });
+  const open = () => openWithSmallLimits(t, true);
   return [await open(), await open()] as const;
 };
 
@@ -144,7 +150,7 @@ test('text has the same response and effect as one write and on a copy', async (
 });
 
 test('text that cannot be one write runs on a copy, unless the plan forbids that', async (t) => {
-  const server = await openTestApiServer(t);
+  const server = await openWithSmallLimits(t);
   const propose = server.backend.propose.bind(server.backend);
   let refusals = 0;
   server.backend.propose = (write) =>
@@ -190,7 +196,7 @@ test('a write that has failed is no success, however often its result is lost', 
 });
 
 test('a write whose response is lost is applied once, and so is a repeated step', async (t) => {
-  const server = await openTestApiServer(t);
+  const server = await openWithSmallLimits(t);
   const propose = server.backend.propose.bind(server.backend);
   server.backend.propose = async (write) => {
     server.backend.propose = propose;

@@ -17,9 +17,6 @@ const writePauseSecondsMax = 15;
 /** A few rounds of an election. */
 const readPauseSecondsMax = 8;
 
-/** A slow writer raises no alarm, and the guide says so. */
-const kinds = allFaultKinds.filter((kind) => kind !== 'a slow writer');
-
 /** What happened after the faults began. Times are in seconds. */
 interface Observation {
   readonly changesAt: readonly number[];
@@ -29,13 +26,19 @@ interface Observation {
   readonly leader: NodeId | undefined;
 }
 
-export const checkLeadership = (world: World, clients: Workload): void => {
+export type ChooseFaults = (voters: readonly NodeId[], leader: NodeId) => readonly SlowFault[];
+
+export const checkLeadership = (
+  world: World,
+  clients: Workload,
+  chooseFaults: ChooseFaults = (voters, leader) => drawFaults(world, voters, leader),
+): void => {
   const { queue, random, slow } = world;
   slow.isQuiet = true;
   while (clients.completed === 0 || queue.now < 3 * secondMs) queue.runNext();
   const leader = leadersOf(world)[0]?.incarnation?.node ?? world.fail('there is no leader');
   const { voters } = leader.raft.membership;
-  const faults = drawFaults(world, voters, leader.id);
+  const faults = chooseFaults(voters, leader.id);
   for (const fault of faults) queue.schedule(random.below(secondMs / 2), () => slow.begin(fault));
   const observation = observe(world, clients, secondsToObserve(faults));
   const problem = problemOf(observation, faults, voters, leader.id);
@@ -47,7 +50,7 @@ export const checkLeadership = (world: World, clients: Workload): void => {
 };
 
 const drawFaults = ({ random }: World, voters: readonly NodeId[], leader: NodeId): SlowFault[] => {
-  const shared = random.pick(kinds);
+  const shared = random.pick(allFaultKinds);
   const some = voters.filter((node) => random.chance(node === leader ? 0.85 : 0.4));
   switch (random.pick(['one', 'all', 'same', 'clocks', 'mixed', 'mixed'] as const)) {
     case 'one':
@@ -61,7 +64,7 @@ const drawFaults = ({ random }: World, voters: readonly NodeId[], leader: NodeId
     case 'mixed':
       return [...some, ...some.filter(() => random.chance(0.3))].map((node) => ({
         node,
-        kind: random.pick(kinds),
+        kind: random.pick(allFaultKinds),
       }));
   }
 };

@@ -3,8 +3,11 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
+import { nodeId } from '#raft/types.ts';
 import { isFullSize } from '#test/support/full-size.ts';
+import type { ChooseFaults } from './leadership-check.ts';
 import { runSeed } from './simulation.ts';
+import type { FaultKind } from './slow-faults.ts';
 import { type Counts, createCounts } from './world.ts';
 
 /** Seeds derived from the commit hash, so that each commit explores new runs. */
@@ -26,12 +29,25 @@ const runWorkloads = (seed: number): Counts[] =>
     return counts;
   });
 
+const slowRun = { workload: 'sequencer', steps, trace: false, hasSlowFaults: true } as const;
+
 const runWithSlowFaults = (seed: number): Counts => {
-  const run = { seed, workload: 'sequencer', steps, trace: false, hasSlowFaults: true } as const;
-  const { failure, counts } = runSeed(run);
+  const { failure, counts } = runSeed({ ...slowRun, seed });
   assert.equal(failure, undefined, `replay: npm run sim -- --slow --seeds 1 --from ${seed}`);
   return counts;
 };
+
+const runWithFaults = (seed: number, chooseFaults: ChooseFaults): void => {
+  const { failure } = runSeed({ ...slowRun, seed, chooseFaults });
+  assert.equal(failure, undefined, `seed ${seed}: ${failure}`);
+};
+
+const onLeader =
+  (kind: FaultKind): ChooseFaults =>
+  (voters, node) => {
+    assert.ok(voters.length >= 3, 'writes must resume only if the others are a quorum');
+    return [{ node, kind }];
+  };
 
 test(`the cluster stays safe and recovers for ${seedCount} fixed seeds`, () => {
   const totals = createCounts();
@@ -104,8 +120,21 @@ test('a blocked node gets a snapshot from a leader whose disk was once rolled ba
   runWorkloads(1_731_269_111);
 });
 
+test('writes resume if the writer of the leader is slow while its log is fast', () => {
+  for (const seed of [1_731_268_812, 1_731_269_153, 1_731_269_404])
+    runWithFaults(seed, onLeader('a slow writer'));
+});
+
+test('a batch of many writes crosses slow links in time', () => {
+  runWithFaults(1_698_874_092, onLeader('slow links'));
+});
+
 test('an impaired leader does not hand back every minute to a node that fails when it leads', () => {
-  runWithSlowFaults(976_656_202);
+  runWithFaults(976_656_202, () => [
+    { node: nodeId('n1'), kind: 'syncs of 250 ms' },
+    { node: nodeId('n2'), kind: 'an API that its clients crash' },
+    { node: nodeId('n3'), kind: 'a fast clock' },
+  ]);
 });
 
 test('the same seed gives the same run', () => {

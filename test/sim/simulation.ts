@@ -12,7 +12,7 @@ import { DataFormats } from './data-format.ts';
 import { EntryRegistry } from './entry-registry.ts';
 import { createEventQueue } from './event-queue.ts';
 import { drawFaultProfile, noFaults } from './fault-profile.ts';
-import { checkLeadership } from './leadership-check.ts';
+import { type ChooseFaults, checkLeadership } from './leadership-check.ts';
 import { createSimClients, type Workload } from './sim-clients.ts';
 import type { DiskOptions } from './sim-disk.ts';
 import { createSimNetwork } from './sim-network.ts';
@@ -46,6 +46,8 @@ export interface RunOptions {
   readonly beginsWithSnapshot?: boolean;
   /** For `sequencer`: begins with leadership-check.ts, and then adds slow faults to the others. */
   readonly hasSlowFaults?: boolean;
+  /** The faults of that check, instead of random ones. What a seed draws changes with the kinds. */
+  readonly chooseFaults?: ChooseFaults | undefined;
 }
 
 /** The result of a run. */
@@ -166,7 +168,7 @@ export const runSeed = (options: RunOptions): RunResult => {
     for (const sim of nodes) start(world, sim);
     clients.start(world);
     if (hasSlowFaults) {
-      checkLeadership(world, clients);
+      checkLeadership(world, clients, options.chooseFaults);
       world.profile = profile;
       world.slow.start();
     }

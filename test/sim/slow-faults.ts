@@ -20,11 +20,11 @@ export const faultKinds = {
   'a slow clock': 'always',
   'hung links': 'always',
   'a hung writer': 'while leading',
+  'a slow writer': 'while leading',
   'an API that its clients crash': 'while leading',
   'links that drop large packets': 'while leading',
   'a stop ahead': 'never',
   'slow links': 'never',
-  'a slow writer': 'never',
 } as const;
 
 export type FaultKind = keyof typeof faultKinds;

@@ -56,7 +56,7 @@ export const watchRank = (world: World, incarnation: Incarnation, model: ModelWr
     const isBehind = model.appliedIndex < incarnation.node.database.appliedIndex;
     apply.tick(isBehind ? model.appliedIndex : undefined);
     const wasLeader = raft.softState.role === 'leader';
-    watch.tick();
+    watch.tick(writer.hasSlowDisk);
     if (wasLeader && raft.softState.role !== 'leader') world.counts.stalledStepDowns += 1;
   };
   model.later(world.random.below(rankingTickMs / timeScale), tick);

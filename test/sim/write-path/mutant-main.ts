@@ -2,16 +2,12 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { registerHooks } from 'node:module';
-import { rankingMutations, sequencerMutations } from './mutations.ts';
+import { mutations } from './mutations.ts';
 
 const seedsMax = 3000;
-const name = process.argv[2] ?? '';
-const hasSlowFaults = name in rankingMutations;
-const [find, replacement] =
-  rankingMutations[name] ?? sequencerMutations[name] ?? assert.fail('unknown name');
-const mutated = import.meta.resolve(
-  hasSlowFaults ? '#cluster/leadership/ranking.ts' : '#replication/sequencer.ts',
-);
+const { module, find, replacement, firstSeed, hasSlowFaults } =
+  mutations.find(({ name }) => name === process.argv[2]) ?? assert.fail('unknown name');
+const mutated = import.meta.resolve(module);
 const parts = readFileSync(new URL(mutated), 'utf8').split(find);
 assert.equal(parts.length, 2, `"${find}" must occur once in ${mutated}`);
 
@@ -23,7 +19,7 @@ registerHooks({
 });
 const { runSeed } = await import('#test/sim/simulation.ts');
 
-for (let seed = 1; seed <= seedsMax; seed += 1) {
+for (let seed = firstSeed; seed < firstSeed + seedsMax; seed += 1) {
   const { failure } = runSeed({
     seed,
     workload: 'sequencer',

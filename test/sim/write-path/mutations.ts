@@ -1,14 +1,22 @@
 // Deliberate bugs in the sequencer and the ranking. The simulator must catch each of them.
 
-/** By name: a text that occurs once in src/replication/sequencer.ts, and its replacement. */
-export const sequencerMutations: Readonly<Record<string, readonly [string, string]>> = {
-  'proposing without checking the term': ['if (!this.#isLeaderIn(term)) {', 'if (false) {'],
+/**
+ * By name: a text that occurs once in the module, its replacement, and the seed at which the search
+ * begins. If a change of the simulator makes the search slow, enter the seed that it prints.
+ */
+type Mutations = Readonly<
+  Record<string, readonly [find: string, replacement: string, firstSeed?: number]>
+>;
+
+const sequencerMutations: Mutations = {
+  'proposing without checking the term': ['if (!this.#isLeaderIn(term)) {', 'if (false) {', 49],
   'proposing without checking the index': ['this.#raft.lastIndex !== state.baseIndex', 'false'],
   'executing before the log is applied': ['writerIndex !== lastIndex', 'writerIndex === undefined'],
   'overtaking a COMMIT that is held back': ['isSent && ', ''],
   'following a COMMIT that does not end the log': [
     'this.#committingIndex = state.lastIndex',
     'this.#committingIndex = this.#raft.lastIndex',
+    14,
   ],
   'following the COMMIT of a dead writer': [
     'this.#appliedIndex = undefined;\n    this.#committingIndex = undefined;',
@@ -18,6 +26,7 @@ export const sequencerMutations: Readonly<Record<string, readonly [string, strin
   'COMMIT after stepping down': [
     "state.kind === 'replicating' && !this.#isLeaderIn(state.term)",
     'false',
+    50,
   ],
   'returning an SQL error without logging it': [
     'else finished.push(',
@@ -38,12 +47,12 @@ export const sequencerMutations: Readonly<Record<string, readonly [string, strin
   'blaming the wrong request': ['ticket - state.firstTicket', '0'],
 };
 
-/** The same for src/cluster/leadership/ranking.ts. */
-export const rankingMutations: Readonly<Record<string, readonly [string, string]>> = {
+const rankingMutations: Mutations = {
   'a leader with a full disk that gives way to any voter': [
     'if (ownRank === ranks.fit) return undefined;',
     `if (ownRank === ranks.fit) return undefined;
     if (faults().diskFull) return this.successors[0];`,
+    11,
   ],
   'a leader with a wrong clock that gives way to another': [
     'if (ownRank === ranks.fit) return undefined;',
@@ -51,9 +60,30 @@ export const rankingMutations: Readonly<Record<string, readonly [string, string]
     const { clocks } = this.#options;
     const other = raft.followers.find(({ node }) => clocks.isWrong(node));
     if (clocks.isFarOff && other !== undefined) return other;`,
+    62,
   ],
-  'a leader that gives way to an equal': ['>= ownRank', '> ownRank'],
-  'a node that forgets why it gave up': [', this.#rememberedRank)', ', ranks.fit)'],
-  'a leader that does not wait for the reports of the others': ['>= confirmTicks;', '>= 0;'],
-  'a leader that never steps down': ['raft.stepDown();', ''],
+  'a leader that gives way to an equal': ['>= ownRank', '> ownRank', 27],
+  'a node that forgets why it gave up': [', this.#rememberedRank)', ', ranks.fit)', 27],
+  'a leader that does not wait for the reports of the others': ['>= confirmTicks;', '>= 0;', 13],
+  'a leader that never steps down': ['raft.stepDown();', '', 8],
 };
+
+const writerActivityMutations: Mutations = {
+  'a leader that does not notice its slow writer': ['ticks >= slowDisk.ticksMin', 'false', 109],
+};
+
+const mutationsIn = (module: string, table: Mutations, hasSlowFaults: boolean) =>
+  Object.entries(table).map(([name, [find, replacement, firstSeed = 1]]) => ({
+    name,
+    module,
+    find,
+    replacement,
+    firstSeed,
+    hasSlowFaults,
+  }));
+
+export const mutations = [
+  ...mutationsIn('#replication/sequencer.ts', sequencerMutations, false),
+  ...mutationsIn('#cluster/leadership/ranking.ts', rankingMutations, true),
+  ...mutationsIn('#replication/writer-activity.ts', writerActivityMutations, true),
+];

@@ -116,7 +116,8 @@ const problemOf = (
   const mayHideHang = faults.some(
     ({ node, kind }) => kind === 'a hung log' && node !== firstLeader,
   );
-  if (leader === undefined && (isQuorumFit || !mayHideHang)) return 'no leader is left';
+  const mayLackLeader = !isQuorumFit && (mayHideHang || mayStillElect(observation, faults));
+  if (leader === undefined && !mayLackLeader) return 'no leader is left';
   if (!isQuorumFit) return undefined;
 
   if (writePause > writePauseSecondsMax * Math.max(1, hidden.length))
@@ -140,6 +141,16 @@ const lateChangesMax = (
   if (writePause > 60) return minutes * Math.max(1, voters.length - 2);
   return faults.some(isHidden) ? minutes : 0;
 };
+
+/**
+ * After a minute without writes, the voters search for a better leader. If votes take longer to
+ * sync than an election lasts, that needs many rounds, and the observation may end among them.
+ */
+const mayStillElect = (
+  { writePause, readPause }: Observation,
+  faults: readonly SlowFault[],
+): boolean =>
+  writePause > 60 && readPause < 60 && faults.some(({ kind }) => kind === 'syncs of 2 s');
 
 const secondsToObserve = (faults: readonly SlowFault[]): number =>
   faults.some(isHidden) ? observedSecondsIfHidden : observedSeconds;

@@ -9,7 +9,7 @@ import type { AuthorityDirectory } from './directory.ts';
 
 export interface ReportingMember {
   readonly name: string;
-  /** Of its peer key, from the cluster record. A voter of 1.2 does not tell it. */
+  /** Of its peer key, from the cluster record. */
   readonly keyPin: string | undefined;
   readonly certificates: Report['certificates'];
 }

@@ -402,6 +402,12 @@ groups:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
           action: "Run `stockade status` on that node to see the message. This node is no longer a member. Stop it."
       - alert: StockadeAlarm
+        expr: stockade_alarm{alarm="peer_outdated"} == 1
+        labels: { severity: ticket, alarm: peer_outdated }
+        annotations:
+          summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
+          action: "Run `stockade status` on that node to see the message. The named members are refused. Upgrade one minor release at a time, or all nodes at once. See docs/reference/upgrades.md#from-14-or-earlier"
+      - alert: StockadeAlarm
         expr: stockade_alarm{alarm="clock_differs"} == 1
         for: 2m
         labels: { severity: ticket, alarm: clock_differs }
@@ -516,7 +522,7 @@ groups:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
           action: "Run `stockade status` on that node to see the message. Apply the edited auth file, or delete it to discard the edit. See docs/guides/users.md#replicated-users"
       - alert: StockadeAlarm
-        expr: stockade_alarm{alarm!~"apply_stalled|apply_blocked|log_stalled|writes_stalled|link_stalled|disk_full|quota_exceeded|readers_failed|api_failed|outcomes_differ|content_differs|history_lost|impossible_term|archive_failed|archive_unknown|archive_forked|rebuild_failed|audit_failed|users_differ|disk_slow|memory_low|snapshot_failed|quarantined|values_unverified|removed|clock_differs|certificate_expiring|renewal_failed|renewer_missing|handshakes_unbounded|token_expiring|issuer_unreachable|backup_failed|store_failed|backup_damaged|drill_failed|store_not_shared|cdc_failed|audit_changed|logging_failed|file_stalled|settings_differ|auth_file_ignored"} == 1
+        expr: stockade_alarm{alarm!~"apply_stalled|apply_blocked|log_stalled|writes_stalled|link_stalled|disk_full|quota_exceeded|readers_failed|api_failed|outcomes_differ|content_differs|history_lost|impossible_term|archive_failed|archive_unknown|archive_forked|rebuild_failed|audit_failed|users_differ|disk_slow|memory_low|snapshot_failed|quarantined|values_unverified|removed|peer_outdated|clock_differs|certificate_expiring|renewal_failed|renewer_missing|handshakes_unbounded|token_expiring|issuer_unreachable|backup_failed|store_failed|backup_damaged|drill_failed|store_not_shared|cdc_failed|audit_changed|logging_failed|file_stalled|settings_differ|auth_file_ignored"} == 1
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"

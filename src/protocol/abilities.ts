@@ -3,15 +3,11 @@
 
 /** The abilities of this release. The names are part of the peer protocol. */
 export const abilities = [
-  // Since 1.3: libSQL batons that carry a transaction.
+  // Every peer has these. They are still announced, because 1.5 asks for them.
   'transaction-batons',
-  // Since 1.4: `tables.schema` in the auth file.
   'schema-rule',
-  // Since 1.4: the steps of `stockade purge`.
   'purge',
-  // Since 1.4: `tables.views`.
   'view-rule',
-  // Since 1.4: `audit_reads` in the auth file.
   'audit-reads-rule',
   // Since 1.5: the call `exchangeWitnesses`.
   'witnesses',
@@ -22,3 +18,9 @@ export const abilities = [
 ] as const;
 
 export type Ability = (typeof abilities)[number];
+
+/** A greeting names no release, so a peer is refused as older if it lacks this ability. */
+export const oldestPeer: { readonly release: string; readonly ability: Ability } = {
+  release: '1.5',
+  ability: 'witnesses',
+};

@@ -17,7 +17,7 @@ export interface AdminMember {
   readonly role: 'voter' | 'learner' | 'read-replica';
   /** It is connected to this node, or is this node. */
   readonly up: boolean;
-  /** What it announced. Absent unless it is up, and from nodes before 1.4. */
+  /** What it announced. Absent unless it is up. */
   readonly abilities?: readonly Ability[];
   /** Present if the member is on the deny list. */
   readonly denied?: boolean;
@@ -51,7 +51,7 @@ export interface AdminStatus {
   readonly leader: string;
   /** Whether /readyz would respond with 200. */
   readonly ready: boolean;
-  /** The check of /readyz that fails. Nodes before 1.3 do not say. */
+  /** The check of /readyz that fails, if any. */
   readonly notReadyReason?: string;
   /** Absent unless backups are configured. The lag is null without a recent report of a leader. */
   readonly archive?: { readonly archivedIndex: number; readonly lagSeconds: number | null };

@@ -35,8 +35,8 @@ export interface ClusterNode {
   readonly leader: boolean;
   /** The last entry in its database. Absent if it is unreachable. */
   readonly appliedIndex?: number;
-  /** For how long it has been applying the next entries. Nodes before 1.4 do not say. */
-  readonly applyingMs?: number | undefined;
+  /** For how long it has been applying the next entries. Absent if it is unreachable. */
+  readonly applyingMs?: number;
   /** Seconds the probe took. */
   readonly seconds: number;
   readonly error: string;

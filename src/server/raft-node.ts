@@ -15,7 +15,6 @@ import { Webhook } from '#cluster/cdc/webhook.ts';
 import { ConsistencyChecker } from '#cluster/consistency/consistency-checker.ts';
 import { tickMs as checkerTickMs } from '#cluster/consistency/limits.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
-import { pollIfOlder, serveHealth } from '#cluster/leadership/health-poll.ts';
 import { Leadership } from '#cluster/leadership/leadership.ts';
 import { rankingTickMs } from '#cluster/leadership/limits.ts';
 import { RankWatch } from '#cluster/leadership/rank-watch.ts';
@@ -196,7 +195,6 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   driver.on('received', (messages) => rankWatch.receive(messages));
   logEvents.on('synced', (microseconds) => rankWatch.disk.recordSync(microseconds / 1000));
   feed.on('applied', (_batch, entries) => ranking.recordApplied(entries));
-  serveHealth(calls, rankWatch);
   const leadership = new Leadership({
     self,
     raft,
@@ -486,7 +484,6 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     apiHealth.tick();
     writer.tick(writes.sampleWriter());
     rankWatch.tick(writer.hasSlowDisk);
-    for (const name of raft.membership.voters) void pollIfOlder(name, calls, rankWatch, electionMs);
     driver.drain();
   });
   every(checkerTickMs, () => checker.tick());

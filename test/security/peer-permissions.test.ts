@@ -17,6 +17,7 @@ import { PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { isolatedAfterMs, PeerGate } from '#cluster/peers/peer-gate.ts';
 import { EngineFingerprints } from '#cluster/peers/sqlite-versions.ts';
 import { firstTermOf, isReachableTerm, termFloorAt } from '#config/data-directory/epoch.ts';
+import { abilities } from '#protocol/abilities.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { type MemberRecord, noClusterRecord } from '#protocol/member.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
@@ -329,6 +330,19 @@ for (const [role, peer] of Object.entries(peers)) {
     }
     assert.equal(members.advertisedAddress(peer.name) !== undefined, isExpected(peer, 'address'));
     assert.equal(engines.others.has(peer.name), isExpected(peer, 'engine'));
+  });
+
+  test(`${role} greets as 1.4 does, and is refused`, async (t) => {
+    const { exchange, dial, gate, alarms, node } = await openTarget(t);
+    const older = abilities.slice(0, abilities.indexOf('witnesses'));
+    assert.equal(await exchange(peer, { abilities: older }), false);
+    // A removed node must learn that, whatever it runs.
+    const code = peer === removed ? 'removed_from_cluster' : 'peer_outdated';
+    assert.match(node.refused.join(), new RegExp(`${code}: `));
+    assert.equal(alarms.has('peer_outdated'), peer === voter || peer === replica);
+    await dial(peer);
+    gate.updateAlarms();
+    assert.equal(alarms.size, 0);
   });
 
   for (const reason of [recoveredMessage(self.name), removedMessage(self.name)]) {

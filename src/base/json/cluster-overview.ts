@@ -2,7 +2,7 @@
 import * as Type from 'typebox';
 import { closedObject, count, nullable } from './shapes.ts';
 
-/** Members that run 1.4 refuse a report with any other state. */
+/** Members that run 1.5 refuse a report with any other state. */
 export const requestStates = [
   'waiting',
   'authorizing',

@@ -154,6 +154,12 @@ const table = {
     severity: 'ticket',
     action: 'This node is no longer a member. Stop it.',
   },
+  peer_outdated: {
+    severity: 'ticket',
+    action:
+      'The named members are refused. Upgrade one minor release at a time, or all nodes at once.',
+    guide: 'docs/reference/upgrades.md#from-14-or-earlier',
+  },
   clock_differs: {
     severity: 'ticket',
     alertAfterMinutes: 2,

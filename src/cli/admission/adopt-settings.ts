@@ -20,7 +20,7 @@ export interface AdoptedSettings {
 
 /**
  * @param ownConfig the text of node.yaml with only the node's own settings
- * @param offer `JoinSettings` as JSON. A voter that runs 1.2 sends none.
+ * @param offer `JoinSettings` as JSON.
  */
 export const adoptSettings = (ownConfig: string, offer: string | undefined): AdoptedSettings => {
   const offered = parseMessage(joinSettingsSchema, offer ?? '');

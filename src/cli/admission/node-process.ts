@@ -2,9 +2,11 @@
 // so it never sees the CA keys or the join token.
 
 import { listenForStop, report, type StopRequest } from '#base/command-line/process-io.ts';
+import { CodedError } from '#base/errors.ts';
 import { openAppend } from '#base/io/file-system.ts';
 import { unlessStopped, withLocalNode } from '#cli/cluster/admin-client.ts';
 import type { NodeDirectory } from '#cli/cluster/node-directory.ts';
+import { reportedAlarms } from '#cli/cluster/reported-alarms.ts';
 import {
   type NodeFiles,
   type SupervisedNode,
@@ -60,6 +62,8 @@ export const runNodeProcess = async (
 /**
  * Starts a newly admitted node, reports when it has caught up, and supervises it until interrupted.
  * Without `start` it only prints the start command.
+ *
+ * @throws CodedError `not_ready` if the node fails to start, or a member's release is too old
  */
 export const startMember = async (
   name: string,
@@ -71,8 +75,16 @@ export const startMember = async (
     process.stdout.write(`stockade run --config ${directory.config}\n`);
     return;
   }
-  const hasCaughtUp = ({ ready, members }: AdminStatus): boolean =>
-    ready && members.some((member) => member.name === name && member.role !== 'learner');
+  const hasCaughtUp = (status: AdminStatus): boolean => {
+    // The messages of a join do not show a release, so the node is the first to notice an old one.
+    const outdated = reportedAlarms([status]).find((alarm) => alarm.name === 'peer_outdated');
+    if (outdated !== undefined) {
+      const hint = `${name} is admitted. After the upgrade, start it with: stockade run --config ${directory.config}`;
+      throw new CodedError('not_ready', outdated.text, { hint });
+    }
+    const { ready, members } = status;
+    return ready && members.some((member) => member.name === name && member.role !== 'learner');
+  };
   await runNodeProcess(name, directory, hasCaughtUp, ({ members }) => {
     const memberList = members.map(({ name, role }) => `${name} (${role})`).join(', ');
     process.stdout.write(`${name} is a member: ${memberList}\n`);

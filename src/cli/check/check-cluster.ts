@@ -3,7 +3,7 @@
 import { storeTrialMsMax } from '#backup/sharing/try-store.ts';
 import { CodedError } from '#base/errors.ts';
 import { withTimeout } from '#base/io/timers.ts';
-import { type AdminClient, openAdminClient } from '#cli/cluster/admin-client.ts';
+import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import { reportedAlarms } from '#cli/cluster/reported-alarms.ts';
 import type { AdminStatus } from '#protocol/admin-rpc.ts';
 import type { SafetyReport } from '#server/admin/safety-report.ts';
@@ -11,7 +11,7 @@ import { type CheckLine, checkLine } from './check-line.ts';
 
 export interface RunningNode {
   readonly status: AdminStatus;
-  /** Undefined if the node runs 1.2. */
+  /** Undefined if the node could not report it. */
   readonly safety: SafetyReport | undefined;
 }
 
@@ -22,26 +22,21 @@ const unlessRefused = (error: unknown): undefined => {
 
 const answerMsMax = 2 * storeTrialMsMax;
 
-/** Each call has its own connection, because 1.2 closes one on which it gets an unknown call. */
-const ask = async <Reply>(
-  data: string,
-  call: (node: AdminClient['node']) => Promise<Reply>,
-): Promise<Reply | undefined> => {
-  using client = await openAdminClient(data).catch(unlessRefused);
-  if (client === undefined) return undefined;
-  const reply = await withTimeout(call(client.node).catch(unlessRefused), answerMsMax, null);
-  if (reply !== null) return reply;
-  throw new CodedError('timeout', `the node of ${data} is running, but does not respond`, {
-    hint: 'See its log, and restart it.',
-  });
-};
-
 /** Resolves to undefined if the node is stopped. @throws CodedError `timeout` if it hangs */
 export const askRunningNode = async (data: string): Promise<RunningNode | undefined> => {
-  const [status, safety] = await Promise.all([
-    ask(data, (node) => node.status('cluster')),
-    ask(data, (node) => node.safetyReport()),
+  using client = await openAdminClient(data).catch(unlessRefused);
+  if (client === undefined) return undefined;
+  const asked = Promise.all([
+    client.node.status('cluster').catch(unlessRefused),
+    client.node.safetyReport().catch(unlessRefused),
   ]);
+  const replies = await withTimeout(asked, answerMsMax, undefined);
+  if (replies === undefined) {
+    throw new CodedError('timeout', `the node of ${data} is running, but does not respond`, {
+      hint: 'See its log, and restart it.',
+    });
+  }
+  const [status, safety] = replies;
   return status && { status, safety };
 };
 
@@ -137,7 +132,6 @@ const checkDrill = ({ drill }: Backups): CheckLine => {
   if (drill.last_success === null) {
     return checkLine(what, 'unchecked', 'none has succeeded since the cluster started', hint);
   }
-  // A node of 1.4 does not report when it last restored, because each of its drills does.
   const { at, checked, restored_at: restoredAt } = drill.last_success;
   const found =
     Date.parse(restoredAt) < Date.parse(at)
@@ -147,8 +141,7 @@ const checkDrill = ({ drill }: Backups): CheckLine => {
   return checkLine(what, 'weak', `${at}: only checksums, because the leader has no key`, hint);
 };
 
-const describeUncompared = (names: readonly string[]): string =>
-  `${names.join(', ')}: no answer, or an older release`;
+const describeUncompared = (names: readonly string[]): string => `${names.join(', ')}: no answer`;
 
 const checkSettings = ({
   compared,

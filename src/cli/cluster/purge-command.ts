@@ -53,9 +53,7 @@ export const purgeCommand = targetCommand('purge')
     }),
   );
 
-const requireAbleToPurge = ({ name, voter, leader, members }: AdminStatus): void => {
-  if (members.find((member) => member.name === name)?.abilities?.includes('purge') !== true)
-    throw new CodedError('not_ready', `${name} runs a release before 1.4`, { hint: 'Upgrade it.' });
+const requireAbleToPurge = ({ name, voter, leader }: AdminStatus): void => {
   if (!voter) throw new CodedError('usage', `${name} is not a voter`, { hint: 'Run this on one.' });
   if (leader === '') throw new CodedError('no_leader', 'there is currently no leader');
 };

@@ -12,7 +12,6 @@ import { removedUsers, usersDigest } from '#security/auth/auth-file.ts';
 import type { UserEntry } from '#security/auth/auth-file-schema.ts';
 import { bcryptCostOf } from '#security/auth/credentials.ts';
 import { hashPassword } from '#security/auth/hash-password.ts';
-import { newerRulesIn } from '#security/auth/rule-abilities.ts';
 import {
   type AuthFileOptions,
   createAuthFile,
@@ -62,45 +61,11 @@ export const openUserStore = async (options: AuthFileOptions): Promise<UserStore
   });
 };
 
-/** The users of a running node. A change fails if a member could not enforce it. */
+/** The users of a running node. */
 const storeOfNode = async (directory: string, path: string): Promise<UserStore> => {
   const text = await withLocalNode(directory, (node) => node.getUsers());
   const store = text === undefined ? fileStore(path) : clusterStore(directory, text);
-  return {
-    ...store,
-    node: directory,
-    edit: async (change) => {
-      const before = store.read();
-      await requireUnderstood(directory, before, change(before));
-      await store.edit(change);
-    },
-    replace: async (users) => {
-      await requireUnderstood(directory, store.exists ? store.read() : [], users);
-      await store.replace(users);
-    },
-  };
-};
-
-/**
- * Rules that are in use already are not checked again, so that a member that is down cannot block a
- * revocation.
- *
- * @throws CodedError `not_ready` if `after` introduces a rule that a member may not understand
- */
-const requireUnderstood = async (directory: string, before: Users, after: Users): Promise<void> => {
-  const introduced = newerRulesIn(after).filter(({ isIn }) => !before.some(isIn));
-  if (introduced.length === 0) return;
-  const { members } = await withLocalNode(directory, (node) => node.status());
-  for (const { option, ability } of introduced) {
-    const obstacles = members
-      .filter(({ abilities }) => !abilities?.includes(ability))
-      .map(({ name, up }) => `${name} ${up ? 'has not announced it' : 'is not connected'}`);
-    if (obstacles.length === 0) continue;
-    const message = `every member must understand ${option}, but ${obstacles.join(', ')}`;
-    throw new CodedError('not_ready', message, {
-      hint: 'Nothing was changed. Upgrade, start or remove these members, and run the command again.',
-    });
-  }
+  return { ...store, node: directory };
 };
 
 const exists = (path: string): boolean => systemFiles.status(path) !== undefined;

@@ -62,7 +62,7 @@ const introductionMessage = Type.Object({
   commitRequest: printable,
   /** Sent by members: why the receiver is not a member, or empty if it is. */
   nonMemberReason: printable,
-  /** The `code` of that `MemberRefusal`. Absent before 1.4, and later releases may add codes. */
+  /** The `code` of that `MemberRefusal`, if any. Later releases may add codes. */
   nonMemberCode: Type.Optional(printable),
 });
 

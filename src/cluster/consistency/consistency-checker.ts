@@ -271,7 +271,7 @@ export class ConsistencyChecker {
   /** Called at both ends, before the transfer of a snapshot that ends at `index`. */
   onSnapshotOffered(from: string, to: string, index: number): void {
     this.witnesses.recordCopy(from, to, index);
-    // A leader of release 1.4 has not recorded the quarantine.
+    // The leader may not have heard of the quarantine yet.
     if (this.quarantine.mark !== undefined)
       this.witnesses.recordDiverged(this.#options.self, this.outcomes.index);
   }

@@ -26,7 +26,7 @@ export interface WitnessesOptions {
   readonly self: string;
   readonly directory: string;
   readonly raft: Pick<Raft, 'softState' | 'commitIndex'>;
-  readonly members: Pick<Members, 'all' | 'abilitiesOf'>;
+  readonly members: Pick<Members, 'all'>;
   readonly transport: Pick<Transport, 'isUp'>;
   readonly calls: Pick<PeerCalls, 'serve' | 'tryCall'>;
   readonly effects: FileEffects;
@@ -41,7 +41,7 @@ const noRecords: WitnessRecords = {
   diverged: [],
   finding: { index: 0, text: '' },
 };
-/** The sender of a snapshot that was not recorded, as by release 1.4. */
+/** The sender of a snapshot without a record, as in a data directory of 1.4 or earlier. */
 const unknownSender = '';
 
 /** Emits `diverged` when that list has changed. */
@@ -131,7 +131,7 @@ export class Witnesses extends EventEmitter<{ diverged: [] }> {
       if (name === self || this.#exchanges.has(name) || !transport.isUp(name)) continue;
       if (this.#hasAnswered(name) && this.#exchanged.get(name)?.records === this.#records) continue;
       // A read replica could claim that copies were confirmed.
-      if (readReplica === true || !members.abilitiesOf(name).includes('witnesses')) continue;
+      if (readReplica === true) continue;
       const exchange = this.#exchangeWith(name).finally(() => this.#exchanges.delete(name));
       this.#exchanges.set(name, exchange);
     }

@@ -43,8 +43,6 @@ interface Wait {
 
 interface FollowerState {
   report: Report | undefined;
-  /** Its heartbeat replies carry no report, because it runs 1.4. */
-  isOlder: boolean;
   /** The ticks since its last heartbeat reply. */
   silentTicks: number;
   wait: Wait | undefined;
@@ -89,10 +87,6 @@ export class Followers {
     return !this.#isSilent(name) && this.reportOf(name)?.isFull !== true;
   }
 
-  isOlder(name: NodeId): boolean {
-    return this.#stateOf(name).isOlder;
-  }
-
   /**
    * The voters that cannot append, if there is no quorum without them. They still acknowledge
    * heartbeats, so writes would wait until they time out.
@@ -108,16 +102,9 @@ export class Followers {
     if (softState.role !== 'leader' || term !== softState.term) return;
     const state = this.#stateOf(from);
     state.silentTicks = 0;
-    state.isOlder = report === undefined;
-    if (report !== undefined) this.record(from, report);
+    state.report = report && { ...report, clockOffsetMs: report.wallMs - this.#options.wallMs() };
     if (state.wait !== undefined && partialBytes > state.wait.partialBytes)
       state.wait = { ...state.wait, partialBytes, stalledTicks: 0 };
-  }
-
-  /** Replaces the follower's report. */
-  record(name: NodeId, report: NodeReport | undefined): void {
-    const { wallMs } = this.#options;
-    this.#stateOf(name).report = report && { ...report, clockOffsetMs: report.wallMs - wallMs() };
   }
 
   /** Call it every `rankingTickMs`. */
@@ -139,7 +126,6 @@ export class Followers {
     this.#softState = softState;
     const state = this.#states.get(name) ?? {
       report: undefined,
-      isOlder: false,
       silentTicks: 0,
       wait: undefined,
       logRank: ranks.fit,

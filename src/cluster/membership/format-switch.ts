@@ -76,7 +76,7 @@ export class FormatSwitch {
     };
   }
 
-  /** A member that is not connected may run 1.0, which the transport refuses. */
+  /** A member that is not connected may still run 1.0, which lacks the format. */
   #delayingMembers(): readonly string[] {
     const { self, members, transport } = this.#options;
     return members.all

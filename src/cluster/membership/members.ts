@@ -2,7 +2,6 @@
 // Decides whether a peer with a valid certificate may connect.
 import { EventEmitter } from 'node:events';
 import { type NodeName, nodeNameFrom } from '#base/identity/names.ts';
-import { parseMessage } from '#base/json/schema.ts';
 import { epochOf, isRecoveryTerm } from '#config/data-directory/epoch.ts';
 import { type Ability, abilities } from '#protocol/abilities.ts';
 import type { ClusterRecord, MemberRecord, TombstoneRecord } from '#protocol/member.ts';
@@ -10,8 +9,6 @@ import type { Membership } from '#raft/membership.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import { ClusterRecords, type LoggedRecord } from '#replication/cluster-records.ts';
 import type { Admission, PeerIdentity, PeerKey } from '#replication/transport/transport.ts';
-import { authFileSchema } from '#security/auth/auth-file-schema.ts';
-import { type NewerRule, newerRulesIn } from '#security/auth/rule-abilities.ts';
 import { type CertificateId, findDenial } from '#security/tls/deny-list.ts';
 
 /**
@@ -62,8 +59,6 @@ export class Members extends EventEmitter<MemberEvents> {
 
   /** What each member announced when it last connected. */
   readonly #abilities = new Map<string, readonly Ability[]>();
-  /** The newer rules among the committed users, and the text in which they were found. */
-  #rulesInForce: { readonly users: string; readonly rules: readonly NewerRule[] } | undefined;
 
   /** `term` returns the current Raft term, which shows whether the cluster was recovered. */
   constructor(self: NodeName, records: ClusterRecords, term: () => number) {
@@ -243,7 +238,7 @@ export class Members extends EventEmitter<MemberEvents> {
   admit(peer: PeerIdentity): Admission {
     const denial = this.denial(peer);
     if (denial !== undefined) return { kind: 'refused', reason: denial };
-    const reason = this.#identityProblem(peer)?.reason ?? this.#ruleProblem(peer);
+    const reason = this.#identityProblem(peer)?.reason;
     if (reason !== undefined) return { kind: 'refused', reason };
     if (this.#findRecord(peer.name) !== undefined) this.#admittedStoreIds.set(peer, peer.storeId);
     return { kind: 'admitted' };
@@ -254,20 +249,6 @@ export class Members extends EventEmitter<MemberEvents> {
     const problem = this.#identityProblem(node);
     if (problem !== undefined || this.#byName.has(node.name)) return problem;
     return { code: 'not_admitted', reason: `${node.name} is not in the cluster record` };
-  }
-
-  /** A peer that cannot read the committed users would go on serving with outdated ones. */
-  #ruleProblem(peer: PeerIdentity): string | undefined {
-    const { users } = this.committed;
-    if (users === undefined) return undefined;
-    if (users !== this.#rulesInForce?.users)
-      this.#rulesInForce = {
-        users,
-        rules: newerRulesIn(parseMessage(authFileSchema, users) ?? []),
-      };
-    const rule = this.#rulesInForce.rules.find(({ ability }) => !peer.abilities?.includes(ability));
-    if (rule === undefined) return undefined;
-    return `a user has the rule ${rule.option}, which the release on ${peer.name} cannot enforce; upgrade ${peer.name}`;
   }
 
   #identityProblem(peer: PeerKey & Pick<PeerIdentity, 'storeId'>): MemberRefusal | undefined {

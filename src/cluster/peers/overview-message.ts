@@ -30,7 +30,7 @@ export const overviewSchema = Type.Object({
       address: name,
       kind: Type.Enum(forwardKinds),
       state: Type.Enum(requestStates),
-      /** Replaces `state` for the open transaction. A member that runs 1.4 ignores it. */
+      /** Replaces `state` for the open transaction. */
       transactionState: Type.Optional(Type.Enum(transactionStates)),
       text: message,
       statements: count(),

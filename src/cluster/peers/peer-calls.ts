@@ -135,7 +135,7 @@ export type StoreFindings = Type.Static<typeof storeFindings>;
 /** The most entries that a stalled node compares with the leader's: one apply batch. */
 export const digestEntriesMax = 1024;
 
-/** Never reuse a method number. */
+/** Never reuse a method number. Releases up to 1.5 have a call with the number 12. */
 export const peerCalls = {
   /** To the leader: an encoded ForwardRequest, for an encoded ForwardReply. Not JSON. */
   forward: { method: 1 },
@@ -153,28 +153,14 @@ export const peerCalls = {
       version: text(256),
       apiUrl: text(1024),
       appliedIndex: count(),
-      /** For how long it has been applying the next entries. Absent before 1.4. */
-      applyingMs: Type.Optional(count()),
-      /** It serves `exchangeProfiles`. Version 1.2 omits this. */
-      hasProfile: Type.Optional(Type.Boolean()),
+      /** For how long it has been applying the next entries. */
+      applyingMs: count(),
+      /** Always true. Without it, 1.5 would not call `exchangeProfiles`. */
+      hasProfile: Type.Boolean(),
     }),
   ),
   /** To a voter: the members, with their current addresses. */
   introduce: define(13, none, list(memberSchema, 1024)),
-  /** Between voters, of which one runs 1.4; see cluster/leadership/health-poll.ts. */
-  health: define(
-    12,
-    none,
-    Type.Object({
-      wallMs: count(),
-      stalledMs: count(),
-      isFull: Type.Boolean(),
-      /** Whether it could serve writes as the leader. Absent before 1.3. */
-      canServe: Type.Optional(Type.Boolean()),
-      /** How long one operation of its disk takes. Absent before 1.4. */
-      diskMs: Type.Optional(count()),
-    }),
-  ),
   /** The digest of the users that the peer enforces. */
   usersDigest: define(20, none, digest),
   /** From a voter: the digest of the deny list that the peer enforces. Since 1.6. */
@@ -221,7 +207,7 @@ export const peerCalls = {
     Type.Object({
       content: Type.Optional(contentHash),
       unverifiedContent: Type.Optional(contentHash),
-      /** Absent if its indexes were not checked, as before 1.5. */
+      /** Absent if its indexes were not checked. */
       damagedTables: Type.Optional(list(text(10_000), 100)),
       reason,
     }),

@@ -5,8 +5,10 @@ import type { NodeName } from '#base/identity/names.ts';
 import type { Clock } from '#base/io/clock.ts';
 import type { Alarms } from '#base/telemetry/alarms.ts';
 import type { ThrottledLog } from '#base/telemetry/throttled-log.ts';
+import { version } from '#base/version.ts';
 import type { Members, PeerRole } from '#cluster/membership/members.ts';
 import { isReachableTerm } from '#config/data-directory/epoch.ts';
+import { oldestPeer } from '#protocol/abilities.ts';
 import type { Raft } from '#raft/raft.ts';
 import { nodeId } from '#raft/types.ts';
 import type { FrameName, PeerMessage } from '#replication/transport/frame-kind.ts';
@@ -32,6 +34,9 @@ const callNames = new Map<number, string>(
   Object.entries(peerCalls).map(([name, { method }]) => [method, name]),
 );
 const callRoles = new Map(Object.entries(peerPermissions.calls));
+
+const describeOutdated = (names: readonly string[]): string =>
+  `the release on ${names.join(', ')} is too old to share a cluster with Stockade ${version}; upgrade every member to ${oldestPeer.release} first`;
 
 export interface PeerGateOptions {
   readonly self: NodeName;
@@ -59,6 +64,8 @@ export class PeerGate implements PeerPolicy {
    * exactly at the limit would put the next real election out of this node's reach permanently.
    */
   #extraTerms = 0;
+  /** The members that were refused for their release, and have not connected since. */
+  readonly #outdated = new Map<NodeName, PeerKey>();
 
   constructor(options: PeerGateOptions) {
     this.#options = options;
@@ -72,6 +79,8 @@ export class PeerGate implements PeerPolicy {
     const { hello } = peerPermissions;
     const role = members.roleOf(peer);
     let admission = members.admit(peer);
+    if (admission.kind === 'admitted' && peer.abilities?.includes(oldestPeer.ability) !== true)
+      return this.#refuseOutdated(peer);
     if (hello.engine.includes(role)) admission = engines.admit(peer, admission);
     if (admission.kind === 'refused') return admission;
     if (hello.address.includes(role)) members.setAddress(peer.name, peer.address);
@@ -151,11 +160,26 @@ export class PeerGate implements PeerPolicy {
   updateAlarms(): void {
     if (this.removal.removed) this.#options.alarms.raise('removed', this.removal.advice);
     else this.#options.alarms.clear('removed');
+    this.#updateOutdatedAlarm();
     if (this.#impossibleTerm === undefined) return;
     const { peer, atMs } = this.#impossibleTerm;
     if (this.isMember(peer) && this.#options.clock.monotonicMs() - atMs < termAlarmMs) return;
     this.#impossibleTerm = undefined;
     this.#options.alarms.clear('impossible_term');
+  }
+
+  #refuseOutdated(peer: PeerKey): Admission {
+    this.#outdated.set(peer.name, peer);
+    this.#updateOutdatedAlarm();
+    return { kind: 'refused', reason: `peer_outdated: ${describeOutdated([peer.name])}` };
+  }
+
+  #updateOutdatedAlarm(): void {
+    const { alarms, transport } = this.#options;
+    for (const [name, peer] of this.#outdated)
+      if (!this.isMember(peer) || transport().isUp(name)) this.#outdated.delete(name);
+    if (this.#outdated.size === 0) alarms.clear('peer_outdated');
+    else alarms.raise('peer_outdated', describeOutdated([...this.#outdated.keys()].sort()));
   }
 
   /** See `framesWhileIsolated`. */

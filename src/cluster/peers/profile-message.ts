@@ -31,7 +31,7 @@ export type Profile = Type.Static<typeof profileSchema>;
 export interface KnownVoter {
   readonly name: string;
   readonly storeId: string;
-  /** `untold`: it is connected, but runs 1.2, or has not sent its profile yet. */
+  /** `untold`: it is connected, but has not sent its profile yet. */
   readonly state: 'current' | 'untold' | 'down';
   /** The last one that it sent. Unless `current`, it may have another by now. */
   readonly profile: Profile | undefined;

@@ -195,6 +195,8 @@ const acceptRenewal = async (
       hasQuorum: false,
       reports: [[identity.name, own.report([])]],
       missing: [],
+      replicas: [],
+      keyPins: [],
     }),
     orderCertificates: async ({ order }) => respond(order),
   };

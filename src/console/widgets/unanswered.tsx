@@ -8,6 +8,6 @@ export const Unanswered = ({ unanswered, read_replica: isReplica }: ClusterOverv
       The alarms, backups and requests of {unanswered.join(', ')} are not shown.{' '}
       {isReplica
         ? 'A read replica is not told them: open the console of a voter.'
-        : 'These members did not respond, or run version 1.0.'}
+        : 'These members did not respond.'}
     </Notice>
   );

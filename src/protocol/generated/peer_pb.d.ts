@@ -19,7 +19,6 @@ export interface Hello {
   address: string;
   keyHistory: Uint8Array;
   dataFormat: number;
-  transactionBatons: boolean;
   abilities: string;
 }
 

@@ -68,16 +68,17 @@ const descriptor = {
            "id": 11,
            "protoName": "data_format"
           },
-          "transactionBatons": {
-           "type": "bool",
-           "id": 12,
-           "protoName": "transaction_batons"
-          },
           "abilities": {
            "type": "string",
            "id": 13
           }
-         }
+         },
+         "reserved": [
+          [
+           12,
+           12
+          ]
+         ]
         },
         "KeyHistory": {
          "fields": {

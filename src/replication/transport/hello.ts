@@ -41,8 +41,6 @@ export interface Hello {
   readonly address: string;
   /** An encoded KeyHistory, if the node has changed its key. */
   readonly keyHistory?: Uint8Array;
-  /** The newest data format that it supports; 0 from 1.0. By default, that of this release. */
-  readonly dataFormat?: number;
   /** What it understands. By default, all abilities of this release. */
   readonly abilities?: readonly Ability[];
 }
@@ -55,7 +53,6 @@ const connectionKinds: readonly ConnectionKind[] = ['heartbeat', 'bulk', 'snapsh
 export const encodeHello = (hello: Hello): Buffer =>
   encodeProto(HelloSchema, {
     dataFormat,
-    transactionBatons: true,
     ...hello,
     abilities: (hello.abilities ?? abilities).join(' '),
     cluster: Buffer.from(hello.cluster, 'hex'),
@@ -69,10 +66,8 @@ const idOf = (bytes: Uint8Array): string => {
   return bufferOf(bytes).toString('hex');
 };
 
-/** Release 1.3 announces its only ability in a field of its own. */
-const abilitiesFrom = (names: string, transactionBatons: boolean): readonly Ability[] => {
+const abilitiesFrom = (names: string): readonly Ability[] => {
   const announced = new Set(names.split(' '));
-  if (transactionBatons) announced.add('transaction-batons');
   return abilities.filter((ability) => announced.has(ability));
 };
 
@@ -97,8 +92,7 @@ export const decodeHello = (payload: Buffer): Decoded<Hello> =>
       connection,
       engine: requirePrintableText(hello.engine, engineBytesMax),
       address: requirePrintableText(hello.address, addressBytesMax),
-      dataFormat: hello.dataFormat,
-      abilities: abilitiesFrom(hello.abilities, hello.transactionBatons),
+      abilities: abilitiesFrom(hello.abilities),
       ...(hello.keyHistory.length === 0 ? {} : { keyHistory: hello.keyHistory }),
     };
   });
@@ -135,11 +129,6 @@ export const checkHello = (hello: Hello, context: HelloContext): HelloResult => 
   if (hello.name === context.self) return refused('own_name');
   if (context.dialedFor !== undefined && hello.connection !== context.dialedFor) {
     return refused('other_connection_kind');
-  }
-  if ((hello.dataFormat ?? dataFormat) < dataFormat) {
-    return refused(
-      `${hello.name} runs Stockade 1.0, which can share a cluster only with 1.1; upgrade ${hello.name}`,
-    );
   }
   const history = Buffer.from(hello.keyHistory ?? []);
   // Verified on demand: normally the key itself is on record.

@@ -52,7 +52,7 @@ export const createAdminService = (channel: Channel, context: AdminContext) => {
   const { node, overview, admission, users, denials, renewal, runAudited } = context;
   const { members, membership, leadership } = node;
   return {
-    /** With `cluster`, first asks the members for their lag and alarms. 1.0 ignores that. */
+    /** With `cluster`, first asks the members for their lag and alarms. */
     status: async (scope?: 'cluster'): Promise<AdminStatus> => {
       const reason = await context.notReadyReason();
       if (scope !== 'cluster') return describeNode(node, reason);

@@ -56,11 +56,9 @@ export class Purge {
   }
 
   #call(member: string, step: PurgeStep, timeoutMs: number): Promise<PurgeResult> {
-    const { members, peers } = this.#node;
+    const { peers } = this.#node;
     if (!peers.transport.isUp(nodeNameFrom(member)))
       throw new CodedError('unreachable', 'it is not connected', { hint: 'Start it.' });
-    if (!members.abilitiesOf(member).includes('purge'))
-      throw new CodedError('not_ready', 'it runs a release before 1.4', { hint: 'Upgrade it.' });
     return peers.calls.call(member, peerCalls.purge, step, timeoutMs);
   }
 

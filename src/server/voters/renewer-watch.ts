@@ -1,6 +1,5 @@
 // Notices when the voter that renews the certificates is gone. A cluster that has lost it looks
-// like one that renews by hand, so each voter remembers it in a file, and tells new voters. The
-// cluster record would not do: a leader of 1.2 drops the fields that it does not know.
+// like one that renews by hand, so each voter remembers it in a file, and tells new voters.
 import { join } from 'node:path';
 import type { FileReader } from '#base/io/file-system.ts';
 import { type FileEffects, writeFileAtomically } from '#base/io/write-file-atomically.ts';
@@ -71,7 +70,7 @@ export class RenewerWatch {
       return undefined;
     }
     this.#absentSinceMs ??= nowMs;
-    // A voter of 1.2 may have taken over.
+    // A voter that has just connected may have taken over.
     if (voters.some(({ state }) => state === 'untold')) return undefined;
     if (!voters.some(({ storeId }) => storeId === renewer.storeId)) {
       return `no voter renews certificates since ${renewer.name} was removed. ${advice}`;

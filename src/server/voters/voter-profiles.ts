@@ -116,15 +116,7 @@ export class VoterProfiles {
 
   async #exchange(name: string, own: Profile): Promise<void> {
     const { calls } = this.#options;
-    // A node of 1.2 would log the unknown call as an attack.
-    const description = await calls.tryCall(name, peerCalls.describe, null, callTimeoutMs);
-    if (description !== undefined && description.hasProfile !== true) {
-      this.#received.delete(name);
-      this.#sent.set(name, JSON.stringify(own));
-      return;
-    }
-    const profile =
-      description && (await calls.tryCall(name, peerCalls.exchangeProfiles, own, callTimeoutMs));
+    const profile = await calls.tryCall(name, peerCalls.exchangeProfiles, own, callTimeoutMs);
     if (profile === undefined) {
       this.#sent.delete(name);
       return;

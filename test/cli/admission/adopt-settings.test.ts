@@ -93,7 +93,7 @@ test('a joining node takes no unsafe or unknown setting, whatever it is sent', (
   assert.match(notes, /^NOT copied.*node.confinement, restore.auto.file, consistency.future/);
 });
 
-test('an unreadable store file and a voter of 1.2 give a valid configuration, and a note', (t) => {
+test('an unreadable store file and a voter that sends no settings give a valid configuration, and a note', (t) => {
   const offer = offerOf({ 'backup.auto.store': 'missing.json', 'backup.auto.interval': '6h' });
   assert.match(adopt(t, offer).notes, /^NOT copied.*backup.auto.store, backup.auto.interval/);
   assert.match(adopt(t, undefined).notes, /^NOT copied: the settings of the cluster/);

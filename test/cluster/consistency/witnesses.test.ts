@@ -7,12 +7,11 @@ import { Comparison } from '#cluster/consistency/comparison.ts';
 import { Witnesses, type WitnessesOptions } from '#cluster/consistency/witnesses.ts';
 import { PeerCalls } from '#cluster/peers/peer-calls.ts';
 import { generationsDirectory, writeCurrent } from '#db/storage/database-files.ts';
-import { abilities } from '#protocol/abilities.ts';
 import { effects, temporaryDirectory } from '#test/db/support.ts';
 
 /** Members whose calls are delivered in this process. Names that begin with r are read replicas. */
 const openMembers = (t: TestContext, names: readonly string[]) => {
-  const state = { term: 0, leader: '', down: new Set<string>(), old: new Set<string>() };
+  const state = { term: 0, leader: '', down: new Set<string>() };
   const directories = new Map(names.map((name) => [name, temporaryDirectory(t)]));
   const nodes = new Map<string, { witnesses: Witnesses; calls: PeerCalls }>();
   const nodeOf = (name: string) => nodes.get(name) ?? assert.fail();
@@ -30,10 +29,7 @@ const openMembers = (t: TestContext, names: readonly string[]) => {
       self,
       directory,
       raft: { softState: state, commitIndex: 100 },
-      members: {
-        all: names.map((name) => ({ name, readReplica: name.startsWith('r') })),
-        abilitiesOf: (name: string) => (state.old.has(name) ? [] : abilities),
-      },
+      members: { all: names.map((name) => ({ name, readReplica: name.startsWith('r') })) },
       transport: { isUp: (name: string) => !state.down.has(name) },
       calls,
       effects,
@@ -92,13 +88,13 @@ test('a chain of copies outlives restarts, leaders and the node in its middle', 
   assert.deepEqual(at('a').diverged, [{ name: 'c', index: 20 }]);
 });
 
-test('a member of release 1.4, or one with an unrecorded snapshot, adds no witness', async (t) => {
+test('a member that has not answered, or one with an unrecorded snapshot, adds no witness', async (t) => {
   const { state, start, elect } = openMembers(t, three);
-  state.old.add('c');
+  state.down.add('c');
   const leader = await elect('a');
   assert.equal(leader.outnumber(['a', 'c'], ['b']), false);
   assert.equal(leader.outnumber(['a', 'b'], ['c']), true);
-  state.old.clear();
+  state.down.clear();
   start('c', 'i10t1');
   await leader.exchange();
   assert.equal(leader.outnumber(['b', 'c'], ['a']), false);

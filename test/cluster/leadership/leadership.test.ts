@@ -5,6 +5,8 @@ import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
 import { createLeadership } from './support.ts';
 
+const description = { version: '', apiUrl: '', applyingMs: 0, hasProfile: true };
+
 test('a planned transfer takes the best voter that is reachable, even if none can write', async () => {
   const successorWith = async (conditions: Parameters<typeof createLeadership>[0]) => {
     const { leadership, events } = createLeadership({ catchUpMs: 3_600_000, ...conditions });
@@ -19,7 +21,7 @@ test('a planned transfer takes the best voter that is reachable, even if none ca
 test('a voter that is still applying at the deadline gets the leadership only at a stop', async () => {
   const callsOf = createCallNetwork();
   const { leadership, events } = createLeadership({}, callsOf('n1'));
-  const applying = { version: '', apiUrl: '', appliedIndex: 6, applyingMs: 1000 };
+  const applying = { ...description, appliedIndex: 6, applyingMs: 1000 };
   callsOf('n4').serve(peerCalls.describe, () => applying);
   await assert.rejects(leadership.stepDown('n4', 1000), { code: 'not_ready' });
   await leadership.prepareToStop();
@@ -82,7 +84,7 @@ test('a planned transfer serves until its successor has applied the log', async 
   const pausesWhenAsked: number[] = [];
   callsOf('n4').serve(peerCalls.describe, () => {
     pausesWhenAsked.push(pause.mock.callCount());
-    return { version: '', apiUrl: '', appliedIndex: pausesWhenAsked.length < 3 ? 6 : 7 };
+    return { ...description, appliedIndex: pausesWhenAsked.length < 3 ? 6 : 7 };
   });
   await leadership.handOver();
   assert.deepEqual([events, pausesWhenAsked], [['n4'], [0, 0, 0, 1]]);

@@ -1,14 +1,11 @@
 // When a leader gives way, to which voter, and when it must not. One tick stands for a second.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { pollIfOlder, serveHealth } from '#cluster/leadership/health-poll.ts';
 import { RankWatch, type ReportedFaults } from '#cluster/leadership/rank-watch.ts';
 import { ranks } from '#cluster/leadership/ranks.ts';
-import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { Heartbeat, NodeReport } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type NodeId, nodeId } from '#raft/types.ts';
-import { createCallNetwork } from '#test/cluster/peers/local-calls.ts';
 import {
   a,
   acceptedBy,
@@ -448,29 +445,4 @@ test('voters with full disks are reported if the quorum depends on them', () => 
   assert.equal(blocking(), 'b');
   follow();
   assert.equal(blocking(), '');
-});
-
-test('a voter with 1.4 is ranked by its health, and as impaired if that call stalls', async () => {
-  const { watch, reports, tick } = createLeader();
-  const callsOf = createCallNetwork();
-  serveHealth(callsOf('a'), watch);
-  reports.set(b, undefined);
-  const rankWith = async (health?: object): Promise<number> => {
-    callsOf('b').serve(peerCalls.health, () =>
-      health === undefined
-        ? assert.fail('no reply')
-        : { wallMs: nowMs, stalledMs: 0, isFull: false, canServe: true, diskMs: 2, ...health },
-    );
-    tick();
-    await pollIfOlder(b, callsOf('a'), watch, 600);
-    return watch.ranking.rankOf(b);
-  };
-  assert.equal(await rankWith({}), ranks.fit);
-  assert.equal(await rankWith({ stalledMs: 1000 }), ranks.behind);
-  assert.equal(await rankWith({ canServe: false }), ranks.cannotWrite);
-  assert.equal(await rankWith({ diskMs: 2000 }), ranks.cannotVote);
-  assert.equal(await rankWith({ isFull: true }), ranks.cannotVote);
-  assert.equal(await rankWith(), ranks.impaired);
-  const own = await callsOf('c').call('a', peerCalls.health, null, 1000);
-  assert.deepEqual(own, { wallMs: nowMs, stalledMs: 0, isFull: false, canServe: true, diskMs: 0 });
 });

@@ -112,7 +112,7 @@ test('an upgrade of the data format loses no write, user or denial', options, as
   await Promise.all([0, 1].map((at) => start(at, stockadeProgram)));
   await waitsFor(1, 'n3');
   await eventually('the old node logs why it is refused', async () =>
-    readFileSync(join(nodeAt(2).data, '../node.log'), 'utf8').includes('n3 runs Stockade 1.0'),
+    readFileSync(join(nodeAt(2).data, '../node.log'), 'utf8').includes('peer_outdated: '),
   );
   const filesWithSecrets = (at: number) =>
     filesWith(secretsIn(JSON.stringify(authFile)), join(nodeAt(at).data, 'db'));

@@ -13,7 +13,7 @@ import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
 import { eventually, steadyElectionMs, stockade } from '#test/e2e/support/cluster.ts';
 import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import { prepareManualCluster, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
-import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
+import { previousRelease, programOfCommit, refusedRelease } from '#test/e2e/support/old-release.ts';
 import { compactLog } from '#test/e2e/support/writes.ts';
 
 process.umask(0o077);
@@ -217,6 +217,22 @@ test(
       await nodes.makeLeader(1);
       assert.equal((await nodes.checked(at === 2 ? 'GET' : 'POST')).result, 'no_majority');
     }
+    assert.equal(nodes.databaseOf(1), rightFile);
+  },
+);
+
+test(
+  'nor is a snapshot in a data directory of 1.4, which did not record its sender',
+  requiresCommit(refusedRelease),
+  async (t) => {
+    const nodes = await openCluster(t, steady, programOfCommit(refusedRelease));
+    await nodes.damage(0, 'old', 'table');
+    await nodes.sendSnapshot();
+    const rightFile = nodes.databaseOf(1);
+    await Promise.all(all.map(nodes.stop));
+    await Promise.all(all.map((at) => nodes.restart(at)));
+    await waitUntilReady(nodes.cluster, 0);
+    assert.equal((await nodes.checked('GET')).result, 'no_majority');
     assert.equal(nodes.databaseOf(1), rightFile);
   },
 );

@@ -65,7 +65,6 @@ const badHellos: readonly (readonly [string, Parameters<typeof helloOf>[1], RegE
   ['ID-09 of another cluster', { cluster: 'f'.repeat(32) as never }, /^other_cluster$/],
   ['ID-01 of another node', { name: 'n3' as never }, /^identity_mismatch$/],
   ['of a later protocol', { version: 3 }, /uses protocol version 3, but this node uses 2/],
-  ['of Stockade 1.0', { dataFormat: 0 }, /^n2 runs Stockade 1.0, .* upgrade n2$/],
   ['of an earlier protocol', { version: 1 }, /uses protocol version 1, but this node uses 2/],
 ];
 

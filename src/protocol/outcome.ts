@@ -21,6 +21,16 @@ export const renderBits = {
   hrana: 128,
 } as const;
 
+// Results in rqlite's format have no codes, and replicas store them. So the write queue recognizes
+// the next two errors by these constants, also in the results of a leader with another release.
+
+/** Begins the error of a statement that has succeeded, but whose rows were dropped. */
+export const resultTooLargePrefix = 'result too large: ';
+
+/** The error of a repeated request that was rolled back, once its results are forgotten. */
+export const repeatedRollbackError =
+  'the request failed when it was first sent; nothing was applied';
+
 /** The outcome of a request without statements, such as a barrier. */
 export const noResults: Outcome = {
   kind: 'results',

@@ -2,7 +2,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import { rowBytesMax } from '#base/limits.ts';
-import { renderBits } from '#protocol/outcome.ts';
+import { renderBits, resultTooLargePrefix } from '#protocol/outcome.ts';
 import type { EngineColumn, SqlValue } from './connection.ts';
 import { hranaError, hranaHead, hranaTail, hranaValue } from './hrana-results.ts';
 import { jsonBytes, jsonReal, jsonString, textFromBytes } from './json-text.ts';
@@ -20,12 +20,12 @@ const tooLargeCode = 'RESPONSE_TOO_LARGE';
 const isHrana = (render: number): boolean => (render & renderBits.hrana) !== 0;
 
 const tooManyRows = ({ rowsMax }: ResultLimits): string =>
-  `result too large: more than ${rowsMax} rows; select less, or raise db.maxRows`;
+  `${resultTooLargePrefix}more than ${rowsMax} rows; select less, or raise db.maxRows`;
 
 const tooManyBytes = ({ bytesMax, bytesAdvice }: ResultLimits): string =>
-  `result too large: more than ${bytesMax} bytes; ${bytesAdvice ?? 'select less, or raise db.maxBytes'}`;
+  `${resultTooLargePrefix}more than ${bytesMax} bytes; ${bytesAdvice ?? 'select less, or raise db.maxBytes'}`;
 
-const rowTooLarge = `result too large: a row has more than ${rowBytesMax} bytes; read long values in parts, with substr()`;
+const rowTooLarge = `${resultTooLargePrefix}a row has more than ${rowBytesMax} bytes; read long values in parts, with substr()`;
 
 /** Returns a JSON element of `results`, or an error element if it exceeds `bytesMax` in UTF-8. */
 export const enforceByteLimit = (element: string, limits: ResultLimits, render: number): string => {

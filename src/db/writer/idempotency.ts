@@ -13,7 +13,7 @@ import {
 } from '#base/limits.ts';
 import type { Engine, EngineStatement, SqlValue } from '#db/sqlite/connection.ts';
 import { type Command, purgeKeyPrefix } from '#protocol/command.ts';
-import type { Outcome } from '#protocol/outcome.ts';
+import { type Outcome, repeatedRollbackError } from '#protocol/outcome.ts';
 import type { StoredOutcome } from '#protocol/proposal.ts';
 
 /** Creates the tables, within a transaction. */
@@ -87,7 +87,7 @@ export const storedOutcomeOf = (command: Command, error: string, results: string
 const errorWithoutResults: Readonly<Record<string, string>> = {
   succeeded: '',
   failed: 'a statement failed when the request was first sent; others may have been applied',
-  'rolled-back': 'the request failed when it was first sent; nothing was applied',
+  'rolled-back': repeatedRollbackError,
 } satisfies Record<RequestStatus, string>;
 
 /** Only these rows hold anything that a client has chosen or read. */

@@ -5,6 +5,7 @@ import { errorResponseFrom } from '#http/error-response.ts';
 import { queueRetryMsMax, queueUnknownOutcomeMsMax } from '#http/limits.ts';
 import type { DataResult } from '#http/service/data-request.ts';
 import { parseJsonSliced } from '#http/sliced-json.ts';
+import { repeatedRollbackError, resultTooLargePrefix } from '#protocol/outcome.ts';
 import type { Sliced } from '#protocol/sliced.ts';
 import type { QueueFault } from './queued-write.ts';
 
@@ -60,22 +61,17 @@ const withUnknownOutcome = (outcome: BatchOutcome): BatchOutcome =>
 export const isStatementError = ({ code, applied }: QueueFault): boolean =>
   applied === 'no' && statementErrors.has(code);
 
-/** The statement succeeded and its transaction continues; only its rows were dropped. */
-const resultTooLargePattern = /^result too large: /;
-
-const nothingAppliedPattern = /; nothing (?:of the request )?was applied$/;
-
 /** Interprets a result. In a transaction, any failure means that nothing was applied. */
 export function* batchOutcomeFrom(
   { json, error, raftIndex }: DataResult,
   transaction: boolean,
 ): Sliced<BatchOutcome> {
   const faults = yield* parseStatementErrors(json);
-  const firstError = [...faults.values()].find((fault) => !resultTooLargePattern.test(fault));
+  const firstError = [...faults.values()].find((fault) => !fault.startsWith(resultTooLargePrefix));
   if (error !== '') {
     // A batch without a log entry had no effect. Outside a transaction it may be partly applied.
     if (raftIndex === 0) return failedOutcome('statement_failed', error, 'no');
-    if (!transaction && !nothingAppliedPattern.test(error))
+    if (!transaction && error !== repeatedRollbackError)
       return failedOutcome('statement_failed', error, 'unknown');
     return { ...failedOutcome('statement_failed', error, 'no'), rolledBack: true };
   }

@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { type BatchOutcome, BatchRetryState, batchOutcomeFrom } from '#http/queue/batch-outcome.ts';
 import type { QueueFault } from '#http/queue/queued-write.ts';
 import { resultOf } from '#http/service/data-request.ts';
+import { repeatedRollbackError } from '#protocol/outcome.ts';
 import { atOnce } from '#protocol/sliced.ts';
 
 const failed = (code: QueueFault['code'], applied: QueueFault['applied'] = 'no'): BatchOutcome => ({
@@ -41,7 +42,7 @@ test('a partly applied entry is not reported as unapplied', () => {
     return outcome.kind === 'failed' && outcome.fault.applied;
   };
   assert.equal(appliedOf('2 GiB; those before it were run, none after it', 7), 'unknown');
-  assert.equal(appliedOf('2 GiB; nothing of the request was applied', 7), 'no');
+  assert.equal(appliedOf(repeatedRollbackError, 7), 'no');
   assert.equal(appliedOf('disallowed pragma', 0), 'no');
   assert.equal(appliedOf('FOREIGN KEY constraint failed', 7, true), 'no');
 });

@@ -152,7 +152,7 @@ const untilAllPass = async (
       const failures = [
         ...(await renewal.forEach(survey, names, (name, report) => step(name, report, survey))),
       ];
-      const required = failures.filter(([name]) => !(force && survey.replicas.includes(name)));
+      const required = failures.filter(([name]) => !(force && survey.replicas?.includes(name)));
       throwIfAny(new Map(required));
       replicaAttempts += 1;
       if (failures.length > 0 && replicaAttempts < replicaAttemptsMax) continue;

@@ -195,8 +195,6 @@ const acceptRenewal = async (
       hasQuorum: false,
       reports: [[identity.name, own.report([])]],
       missing: [],
-      replicas: [],
-      keyPins: [],
     }),
     orderCertificates: async ({ order }) => respond(order),
   };

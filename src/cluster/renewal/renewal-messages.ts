@@ -67,10 +67,10 @@ export interface Survey {
   readonly reports: readonly (readonly [name: string, report: Report])[];
   /** Why each of the other members has not reported. */
   readonly missing: readonly (readonly [name: string, reason: string])[];
-  /** The read replicas, whose reports must affect only themselves. */
-  readonly replicas: readonly string[];
-  /** Each member's peer key, from the cluster record. */
-  readonly keyPins: readonly (readonly [name: string, keyPin: string])[];
+  /** The read replicas, whose reports must affect only themselves. An expired node omits this. */
+  readonly replicas?: readonly string[];
+  /** Each member's peer key, from the cluster record. An expired node omits this. */
+  readonly keyPins?: readonly (readonly [name: string, keyPin: string])[];
 }
 
 /** What a voter offers to the process that holds the CA keys. */

@@ -80,6 +80,19 @@ const repeatablePath = '/v3/repeatable';
 const executeEach = (statements: readonly object[]) =>
   statements.map((stmt) => ({ type: 'execute', stmt }));
 
+/** That route takes a COMMIT only in a later request than its BEGIN, as the clients send it. */
+const repeatableTransaction: Way['run'] = async (post, statements) => {
+  const steps = executeEach([{ sql: 'BEGIN' }, ...statements.map(() => ({ sql_id: 1 }))]);
+  const requests = [{ type: 'store_sql', sql_id: 1, sql: statements[0] }, ...steps];
+  const begun = await post(repeatablePath, { requests });
+  const baton = /"baton":"([^"]+)"/.exec(begun)?.[1];
+  if (baton === undefined) return begun;
+  const hasFailed = begun.includes('"type":"error"');
+  const ending = [...executeEach(hasFailed ? [] : [{ sql: 'COMMIT' }]), { type: 'close' }];
+  const ended = await post(repeatablePath, { baton, requests: ending });
+  return hasFailed ? begun : ended;
+};
+
 const stepsOf = (texts: readonly string[]) => ({ steps: texts.map((sql) => ({ stmt: { sql } })) });
 
 /** The same over a WebSocket, where the size limit applies to each request. */
@@ -147,14 +160,7 @@ const ways: readonly Way[] = [
     ),
   },
   { name: 'repeatable-execute', perms: writer, run: pipeline(executeEach, repeatablePath) },
-  {
-    name: 'repeatable-transaction',
-    perms: transactor,
-    run: pipeline(
-      (statements) => executeEach([{ sql: 'BEGIN' }, ...statements, { sql: 'COMMIT' }]),
-      repeatablePath,
-    ),
-  },
+  { name: 'repeatable-transaction', perms: transactor, run: repeatableTransaction },
   {
     name: 'libsql-cursor',
     perms: writer,

@@ -136,8 +136,8 @@ export class DataClient {
   }
 
   /**
-   * Whether all members understand a baton that carries a transaction. Any of them may get the
-   * stream's next request, and one that runs 1.2 would report the stream as expired.
+   * Whether all members have announced that they understand a baton that carries a transaction.
+   * Every release that may be a peer does, so this is false only until each has connected.
    */
   get mayIssueTransactionBatons(): boolean {
     return this.#request.server.services.backend.view.transactionBatons;

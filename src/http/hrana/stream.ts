@@ -469,7 +469,7 @@ export class Stream {
     if (reply.kind === 'refused') return [this.#abort(beginFailure(reply))];
     const { json, error } = reply;
     // The first line describes the transaction. The statement's result follows only if it has run,
-    // which it has not if it was denied, for example, or if the leader runs 1.2.
+    // which it has not if it was denied, for example.
     const newline = json.indexOf('\n');
     const hasRun = newline >= 0;
     this.#enterTransaction(hasRun ? json.subarray(0, newline) : json, false);

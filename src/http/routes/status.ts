@@ -73,7 +73,7 @@ export const statusRoutes: FastifyPluginAsyncTypebox = async (app) => {
       if (!ready && backend.viewAgeMs() > leaderContactTimeoutMsMin)
         return 'not ready: node is silent';
       if (!ready) return 'not ready';
-      // It looks for these too.
+      // haproxy.cfg looks for these too.
       return mustLead ? 'ready: leader' : 'ready';
     },
   });

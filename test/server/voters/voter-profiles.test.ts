@@ -101,10 +101,11 @@ class Voters {
 
   #callsOf(from: string): PeerCalls {
     const deliver = async (to: string, method: number, request: Buffer): Promise<Buffer> => {
-      const reply = await this.#running
-        .get(to)
-        ?.calls.dispatch(nodeNameFrom(from), method, request);
-      if (!(reply instanceof Buffer)) return Buffer.of();
+      const voter = this.#running.get(to);
+      const isSilent = voter !== undefined && voter.profiles === undefined;
+      if (isSilent) return Buffer.of();
+      const reply = await voter?.calls.dispatch(nodeNameFrom(from), method, request);
+      assert.ok(reply instanceof Buffer, `${to} got a call that it does not know`);
       this.traffic.push(request.toString(), reply.toString());
       return reply;
     };

@@ -1,13 +1,10 @@
 // A `stockade up` cluster whose nodes advertise a proxy's addresses, so that all peer traffic
 // passes through it.
-import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { systemFiles } from '#base/io/file-system.ts';
-import { cryptoRandom } from '#base/io/random.ts';
-import { prepareDirectory } from '#cli/up/prepare.ts';
-import { bcryptCostMin } from '#security/auth/credentials.ts';
-import { Cluster, eventually, freePortBase } from './cluster.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { type Place, prepareUp } from '#test/harness/up.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { PeerProxy } from './peer-proxy.ts';
 import { hasTitle } from './process-tree.ts';
 
@@ -20,14 +17,10 @@ export interface ProxiedCluster {
 
 /** Starts the cluster; resolves when every node is connected to every other. */
 export const startProxiedCluster = async (count: number): Promise<ProxiedCluster> => {
-  const directory = join(mkdtempSync(join(tmpdir(), 'stockade-proxied-')), 'cluster');
-  const portBase = await freePortBase(count);
-  const nodes = Array.from({ length: count }, (_, nodeIndex) => nodeIndex);
-  const effects = { files: systemFiles, random: cryptoRandom, progress: () => undefined };
-  prepareDirectory({ root: directory, count, portBase, hashCost: bcryptCostMin, ...effects });
-
-  const proxy = await routeThroughProxy({ directory, portBase, nodeCount: count });
-  const cluster = await Cluster.resume(directory, portBase, count);
+  const place = await prepareUp(count);
+  const proxy = await routeThroughProxy(place);
+  const cluster = await Cluster.resume(place.directory, place.portBase, count);
+  const nodes = cluster.indexes;
   const pairs = nodes.flatMap((from) =>
     nodes.filter((to) => to !== from).map((to) => `${from}>${to}`),
   );
@@ -50,7 +43,7 @@ export const routeThroughProxy = async ({
   directory,
   portBase,
   nodeCount,
-}: Pick<Cluster, 'directory' | 'portBase' | 'nodeCount'>): Promise<PeerProxy> => {
+}: Place): Promise<PeerProxy> => {
   const nodes = Array.from({ length: nodeCount }, (_, nodeIndex) => nodeIndex);
   const peerPort = (nodeIndex: number): number => portBase + 10 * nodeIndex + 1;
   const configs = nodes.map((nodeIndex) => join(directory, `n${nodeIndex + 1}`, 'node.yaml'));

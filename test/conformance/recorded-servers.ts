@@ -3,13 +3,12 @@
 
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { Agent } from 'node:https';
 import { join } from 'node:path';
 import { hashPassword } from '#security/auth/hash-password.ts';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import { type HttpResponse, type RequestOptions, sendRequest } from '#test/e2e/support/request.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { initAndAdmit, prepareEmptyCluster, startAdmit, startJoin } from '#test/harness/join.ts';
+import type { HttpResponse, RequestOptions } from '#test/harness/request.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 export interface RecordedServer {
   readonly nodes: number;
@@ -118,40 +117,27 @@ const addUsers = async (cluster: Cluster, users: readonly RecordedUser[]): Promi
   }
 };
 
-const formedServer = (cluster: FormedCluster, nodes: number): RecordedServer => {
-  const directory = cluster.data(0);
-  const password = readFileSync(join(directory, 'admin.password'), 'utf8').trim();
-  const ca = readFileSync(join(directory, 'certs', 'client-ca.crt'));
-  const agent = new Agent({ ca, keepAlive: true });
-  const send: Send = (at, path, options) => {
-    const user = { name: 'admin', password };
-    return sendRequest(agent, cluster.portBase + 10 * at, path, { user, ...options });
-  };
+const startWithReplica = async (): Promise<RecordedServer> => {
+  // The recordings were made on connections that stay open.
+  const cluster = await prepareEmptyCluster({ keepsAlive: true });
+  await initAndAdmit(cluster, ['spare']);
+  const { tokens } = await startAdmit(cluster, 0, ['n2'], ['--read-replica']);
+  await startJoin(cluster.node(1), tokens[0] ?? '').waitForOutput(/^n2 is a member/m);
+  const send: Send = (at, path, options) => cluster.request(at, path, options);
   return {
-    nodes,
-    portOf: (at) => cluster.portBase + 10 * at,
+    nodes: 2,
+    portOf: (at) => cluster.node(at).port,
     send,
     transferLeadership: (at) => transferLeadership(send, at),
     reset: () => Promise.reject(new Error('this cluster serves one scenario')),
-    remove: async () => {
-      agent.destroy();
-      await cluster.remove();
-    },
+    remove: () => cluster.remove(),
   };
-};
-
-const startWithReplica = async (): Promise<RecordedServer> => {
-  const cluster = await FormedCluster.prepare();
-  await cluster.init(['spare']);
-  const { tokens } = await cluster.admit(0, ['n2'], ['--read-replica']);
-  await cluster.join(1, tokens[0] ?? '').waitForOutput(/^n2 is a member/m);
-  return formedServer(cluster, 2);
 };
 
 /** One member of three, whose peers never come. */
 const startWithoutQuorum = async (): Promise<RecordedServer> => {
   const cluster = await Cluster.withoutNodes(3);
-  const node = new RunningCommand(['run', '--config', cluster.file.nodes[0]?.config ?? '']);
+  cluster.node(0).start();
   await eventually('the node is serving', async () => {
     return (await cluster.request(0, '/readyz?noleader').catch(() => undefined))?.status === 200;
   });
@@ -163,9 +149,6 @@ const startWithoutQuorum = async (): Promise<RecordedServer> => {
       Promise.reject(new Error('a node without a quorum cannot become the leader')),
     // Nothing can be written.
     reset: () => Promise.resolve(),
-    remove: async () => {
-      await node.stop();
-      await cluster.remove();
-    },
+    remove: () => cluster.remove(),
   };
 };

@@ -24,10 +24,10 @@ export const emptyClusterAt = (options: ClusterOptions): Cluster => {
 };
 
 /** An empty directory, and ports for six nodes. */
-export const prepareEmptyCluster = async (): Promise<Cluster> => {
+export const prepareEmptyCluster = async ({ keepsAlive = false } = {}): Promise<Cluster> => {
   const directory = newDirectory();
   mkdirSync(directory, { mode: 0o700 });
-  return emptyClusterAt({ directory, portBase: await freePortBase(6), nodeCount: 6 });
+  return emptyClusterAt({ directory, portBase: await freePortBase(6), nodeCount: 6, keepsAlive });
 };
 
 const startInit = (node: ClusterNode, options: readonly string[]): RunningCommand => {

@@ -13,15 +13,22 @@ import { formatJoinToken, type JoinToken, parseJoinToken } from '#cluster/join/t
 import { logIndex, nodeId, term } from '#raft/types.ts';
 import { encodePem } from '#security/tls/certificate.ts';
 import type { PeerMaterial } from '#security/tls/tls-options.ts';
-import { eventually, steadyElectionMs, stockade } from '#test/e2e/support/cluster.ts';
-import { FormedCluster, type FormedStatus } from '#test/e2e/support/formed-cluster.ts';
 import {
   createClaim,
   createHostileKey,
   openHostileConnection,
   signClaim,
 } from '#test/e2e/support/hostile-joining-node.ts';
-import type { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { type Cluster, type NodeStatus, steadyElectionMs } from '#test/harness/cluster.ts';
+import { type RunningCommand, stockade } from '#test/harness/command.ts';
+import {
+  prepareEmptyCluster,
+  runFirst,
+  runVoter,
+  startAdmit,
+  startJoin,
+} from '#test/harness/join.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { allowEverything, openTransport } from '#test/replication/transport/nodes.ts';
 import {
   authorityConstraints,
@@ -43,18 +50,18 @@ import { floodJoinListener } from './join-flood.ts';
 /** A busy machine causes no election, so a test may count any election as a failure. */
 const steady = ['--raft.electionMs', String(steadyElectionMs)];
 
-let cluster: FormedCluster;
+let cluster: Cluster;
 let firstNode: RunningCommand;
 let token: JoinToken;
 let tokenLine = '';
 let ca = '';
 
 before(async () => {
-  cluster = await FormedCluster.prepare();
-  firstNode = await cluster.runFirst(...steady);
-  [tokenLine = ''] = (await cluster.admit(0, ['n2'], ['--ttl', '60m'])).tokens;
+  cluster = await prepareEmptyCluster();
+  firstNode = await runFirst(cluster, ...steady);
+  [tokenLine = ''] = (await startAdmit(cluster, 0, ['n2'], ['--ttl', '60m'])).tokens;
   token = parseJoinToken(tokenLine);
-  ca = readFileSync(join(cluster.data(0), 'certs', 'peer-ca.crt'), 'utf8');
+  ca = readFileSync(cluster.node(0).pathOf('certs', 'peer-ca.crt'), 'utf8');
 });
 after(() => cluster.remove());
 
@@ -62,7 +69,7 @@ const membersAt = async (at: number): Promise<readonly string[]> =>
   (await cluster.status(at)).store.nodes.map(({ id }) => id);
 
 /** The term and the leader, which a non-member must not be able to change. */
-const leadership = ({ store }: FormedStatus) => [store.raft.term, store.leader.node_id];
+const leadership = ({ store }: NodeStatus) => [store.raft.term, store.leader.node_id];
 
 /** Asserts that an attack changes neither leader nor term. */
 const assertLeadershipUnchanged = async (attack: () => Promise<void>): Promise<void> => {
@@ -76,7 +83,7 @@ let tries = 0;
 /** Runs `join` with its own directory and ports. */
 const tryToJoin = async (line: string, extraArgs: readonly string[] = []) => {
   tries += 1;
-  const run = cluster.join(4, line, extraArgs, join(cluster.directory, `try${tries}`));
+  const run = startJoin(cluster.node(4), line, extraArgs, join(cluster.directory, `try${tries}`));
   const code = await run.waitForExit();
   return { code, stderr: run.stderr };
 };
@@ -228,13 +235,13 @@ test('hostile signing requests are refused by the signer, with nothing committed
 });
 
 test('after these attacks the legitimate node joins with the same token', async () => {
-  await cluster.runVoter(1, tokenLine, ...steady);
+  await runVoter(cluster, 1, tokenLine, ...steady);
   assert.deepEqual(await membersAt(0), ['n1', 'n2']);
 });
 
 test('ID-05 a used token is refused, also after a restart of the node and on another node', async () => {
   // Open another grant, so that the join listener is available for the used token.
-  const waiting = await cluster.admit(0, ['n4']);
+  const waiting = await startAdmit(cluster, 0, ['n4']);
   const used = await tryToJoin(tokenLine);
   assert.equal(used.code, 3);
   assert.match(
@@ -244,14 +251,14 @@ test('ID-05 a used token is refused, also after a restart of the node and on ano
 
   // The waiting `admit` reconnects.
   await firstNode.stop('SIGKILL');
-  await cluster.runNode(0, ...steady).waitForOutput(/"msg":"serving"/);
-  for (const at of [0, 1]) await cluster.query(at, 'SELECT 1');
+  await cluster.node(0).serve(...steady);
+  for (const at of [0, 1]) await cluster.tryQuery(at, 'SELECT 1', 'linearizable');
   await assertUsed(tokenLine);
   await waiting.run.stop();
 
   // Grants are replicated, so n2 knows the used one. On a busy machine the command may time out.
   const elsewhere = await eventually('n2 admits', () =>
-    cluster.admit(1, ['n8']).catch(() => undefined),
+    startAdmit(cluster, 1, ['n8']).catch(() => undefined),
   );
   const { addresses } = parseJoinToken(elsewhere.tokens[0] ?? '');
   await assertUsed(formatJoinToken({ ...token, addresses }));
@@ -259,7 +266,10 @@ test('ID-05 a used token is refused, also after a restart of the node and on ano
 });
 
 test('two concurrent admit commands on one node both print their tokens', async () => {
-  const both = await Promise.all([cluster.admit(0, ['n10']), cluster.admit(0, ['n11'])]);
+  const both = await Promise.all([
+    startAdmit(cluster, 0, ['n10']),
+    startAdmit(cluster, 0, ['n11']),
+  ]);
   assert.deepEqual(
     both.map(({ tokens }) => parseJoinToken(tokens[0] ?? '').name),
     ['n10', 'n11'],
@@ -268,7 +278,7 @@ test('two concurrent admit commands on one node both print their tokens', async 
 });
 
 test('ID-05 the cluster rejects an expired token even if its expiry field is altered', async () => {
-  const short = await cluster.admit(0, ['n5'], ['--ttl', '1s']);
+  const short = await startAdmit(cluster, 0, ['n5'], ['--ttl', '1s']);
   const expired = parseJoinToken(short.tokens[0] ?? '');
   assert.equal(await short.run.waitForExit(), 4);
   assert.match(short.run.stderr, /n5 did not join in time/);
@@ -276,7 +286,7 @@ test('ID-05 the cluster rejects an expired token even if its expiry field is alt
   assert.equal(honest.code, 3);
   assert.match(honest.stderr, /the token for n5 expired at .*Z, and the time on this machine is/);
 
-  const waiting = await cluster.admit(0, ['n6']);
+  const waiting = await startAdmit(cluster, 0, ['n6']);
   const prolonged = formatJoinToken({ ...expired, expiresMs: expired.expiresMs + 600_000 });
   const { code, stderr } = await tryToJoin(prolonged);
   assert.equal(code, 3);
@@ -286,7 +296,7 @@ test('ID-05 the cluster rejects an expired token even if its expiry field is alt
 });
 
 test('--confirm shows the key fingerprint on both sides and admits only after a yes', async () => {
-  const confirming = await cluster.admit(0, ['n3'], ['--confirm'], 'no\n');
+  const confirming = await startAdmit(cluster, 0, ['n3'], ['--confirm'], 'no\n');
   const refused = await tryToJoin(confirming.tokens[0] ?? '');
   assert.equal(refused.code, 3);
   assert.match(refused.stderr, /the fingerprint of n3 was not confirmed/);
@@ -302,15 +312,15 @@ test('--confirm shows the key fingerprint on both sides and admits only after a 
 });
 
 test('if admit dies before the join, a new token for the same name works', async () => {
-  const first = await cluster.admit(0, ['n3']);
+  const first = await startAdmit(cluster, 0, ['n3']);
   first.run.kill('SIGKILL');
   await first.run.waitForExit();
   const withoutListener = await tryToJoin(first.tokens[0] ?? '');
   assert.equal(withoutListener.code, 4);
-  const second = await cluster.admit(0, ['n3'], ['--read-replica']);
+  const second = await startAdmit(cluster, 0, ['n3'], ['--read-replica']);
   const superseded = await tryToJoin(first.tokens[0] ?? '');
   assert.match(superseded.stderr, /the request is not signed with a token of this cluster/);
-  const joining = cluster.join(2, second.tokens[0] ?? '');
+  const joining = startJoin(cluster.node(2), second.tokens[0] ?? '');
   await joining.waitForOutput(/^n3 is a member: .*n3 \(read-replica\)/m);
   assert.equal(await second.run.waitForExit(), 0);
   const { nodes } = (await cluster.status(0)).store;
@@ -322,11 +332,11 @@ test('if admit dies before the join, a new token for the same name works', async
 });
 
 test('AMNESIA a member that comes back with another disk is refused, leader and term unchanged', async () => {
-  const path = join(cluster.data(2), 'data', 'identity.json');
+  const path = cluster.node(2).pathOf('data', 'identity.json');
   const identity = readFileSync(path, 'utf8');
   writeFileSync(path, identity.replace(/"store": "[0-9a-f]+"/, `"store": "${'e'.repeat(32)}"`));
   await assertLeadershipUnchanged(async () => {
-    const wipedNode = cluster.runNode(2);
+    const wipedNode = cluster.node(2).start();
     await wipedNode.waitForOutput(
       /n3 has a different store ID than in the cluster record; remove it and join again/,
     );
@@ -337,7 +347,7 @@ test('AMNESIA a member that comes back with another disk is refused, leader and 
 
 /** A certificate issued with the stolen peer CA key. */
 const stolenMaterial = (name: string): PeerMaterial => {
-  const stolen = join(cluster.data(0), 'authority');
+  const stolen = cluster.node(0).pathOf('authority');
   const pair = issueNode({
     authority: {
       certificate: readFileSync(join(stolen, 'peer-ca.g1.crt'), 'utf8'),
@@ -351,14 +361,14 @@ const stolenMaterial = (name: string): PeerMaterial => {
 };
 
 test("a stolen CA key does not grant membership: another key under a member's name is refused", async () => {
-  const certs = join(cluster.data(2), 'certs');
+  const certs = cluster.node(2).pathOf('certs');
   const { certificate, key } = stolenMaterial('n3');
   writeFileSync(join(certs, 'peer.crt'), certificate);
   writeFileSync(join(certs, 'peer.key'), key);
   // The attacker knows the store ID, but has no private key of the member.
-  rmSync(join(cluster.data(2), 'data', 'key-history.json'));
+  rmSync(cluster.node(2).pathOf('data', 'key-history.json'));
   await assertLeadershipUnchanged(async () => {
-    const intruder = cluster.runNode(2);
+    const intruder = cluster.node(2).start();
     await intruder.waitForOutput(/the key of n3 is not the one the cluster has on record/);
     await intruder.stop();
   });
@@ -422,14 +432,14 @@ test('ID-04 a valid certificate of a non-member cannot lead, depose the leader o
       ),
     );
     assert.deepEqual(replies, ['failed', 'failed', 'failed']);
-    assert.doesNotMatch(await cluster.execute(1, 'CREATE TABLE IF NOT EXISTS still (a)'), /error/);
+    await cluster.execute(1, ['CREATE TABLE IF NOT EXISTS still (a)']);
   });
   assert.deepEqual(responses, []);
   assert.deepEqual(await membersAt(0), ['n1', 'n2', 'n3']);
 });
 
 test('a join whose response was lost can be repeated, but only with the same key and not after removal', async (t) => {
-  const { tokens, run } = await cluster.admit(0, ['n5']);
+  const { tokens, run } = await startAdmit(cluster, 0, ['n5']);
   const n5Token = parseJoinToken(tokens[0] ?? '');
   const port = cluster.portBase + 59;
   const probe = await probeListenerAt(port);
@@ -448,7 +458,7 @@ test('a join whose response was lost can be repeated, but only with the same key
     await sendJoin(other, createClaim(n5Token, other.key, `127.0.0.1:${port}`)),
     /the token for n5 has been used/,
   );
-  const removed = await stockade(['remove', 'n5', '--data', cluster.data(0)]);
+  const removed = await stockade(['remove', 'n5', '--data', cluster.node(0).directory]);
   assert.equal(removed.code, 0, removed.stderr);
   assert.match(await sendJoin(), /the token for n5 has been used/);
   assert.deepEqual(await membersAt(0), ['n1', 'n2', 'n3']);
@@ -478,7 +488,10 @@ const floodDuringWrites = async (): Promise<{
   let writes = 0;
   let silenceSeconds = 0;
   while (flooding) {
-    assert.match(await cluster.execute(0, `INSERT INTO t VALUES (${writes})`), /rows_affected/);
+    assert.match(
+      (await cluster.tryExecute(0, [`INSERT INTO t VALUES (${writes})`])).text,
+      /rows_affected/,
+    );
     writes += 1;
     silenceSeconds = Math.max(
       silenceSeconds,
@@ -495,8 +508,8 @@ const floodDuringWrites = async (): Promise<{
 };
 
 test('a flood of the join listener causes no election, blocks no write, and a node can join afterwards', async (t) => {
-  const { tokens } = await cluster.admit(0, ['n12'], ['--ttl', '60m']);
-  await cluster.execute(0, 'CREATE TABLE t (n INTEGER)');
+  const { tokens } = await startAdmit(cluster, 0, ['n12'], ['--ttl', '60m']);
+  await cluster.execute(0, ['CREATE TABLE t (n INTEGER)']);
   const campaigns = await countCampaigns();
   const { writes, silenceSeconds } = await floodDuringWrites();
   t.diagnostic(
@@ -506,8 +519,7 @@ test('a flood of the join listener causes no election, blocks no write, and a no
   assert.equal(await countCampaigns(), campaigns);
   // Retry: the listener may not have noticed yet that the flood has ended.
   await eventually('the joining node is admitted', () =>
-    cluster
-      .join(3, tokens[0] ?? '')
+    startJoin(cluster.node(3), tokens[0] ?? '')
       .waitForOutput(/^n12 is a member/m)
       .catch(() => undefined),
   );

@@ -6,8 +6,16 @@ import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
 import { startEncryptedStore } from '#test/e2e/infrastructure/encrypted-store.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import {
+  prepareEmptyCluster,
+  runFirst,
+  runVoter,
+  startAdmit,
+  startJoin,
+} from '#test/harness/join.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const succeed = async (...args: readonly string[]): Promise<string> => {
   const { code, stdout, stderr } = await stockade(args);
@@ -19,8 +27,8 @@ const readJson = (path: string) => JSON.parse(readFileSync(path, 'utf8'));
 const writeJson = (path: string, value: object): void =>
   writeFileSync(path, JSON.stringify(value), { mode: 0o600 });
 
-const prepare = async (t: TestContext): Promise<FormedCluster> => {
-  const cluster = await FormedCluster.prepare();
+const prepare = async (t: TestContext): Promise<Cluster> => {
+  const cluster = await prepareEmptyCluster();
   t.after(() => cluster.remove());
   return cluster;
 };
@@ -28,7 +36,7 @@ const prepare = async (t: TestContext): Promise<FormedCluster> => {
 const backupsTo = (store: string) => ['--backup.auto.store', store, '--backup.auto.interval', '6h'];
 
 /** Waits until a node's alarm about its store matches. No alarm is an empty text. */
-const waitForStoreAlarm = (cluster: FormedCluster, nodeIndex: number, pattern: RegExp) =>
+const waitForStoreAlarm = (cluster: Cluster, nodeIndex: number, pattern: RegExp) =>
   eventually(`the alarm matches ${pattern}`, async () => {
     const { alarms } = JSON.parse((await cluster.request(nodeIndex, '/status')).text) as {
       alarms: readonly { name: string; message: string }[];
@@ -36,16 +44,16 @@ const waitForStoreAlarm = (cluster: FormedCluster, nodeIndex: number, pattern: R
     return pattern.test(alarms.find(({ name }) => name === 'store_not_shared')?.message ?? '');
   });
 
-const check = async (cluster: FormedCluster, nodeIndex: number): Promise<string> =>
-  (await stockade(['check', '--config', join(cluster.data(nodeIndex), 'node.yaml')])).stdout;
+const check = async (cluster: Cluster, nodeIndex: number): Promise<string> =>
+  (await stockade(['check', '--config', cluster.node(nodeIndex).config])).stdout;
 
 /** Lets n2 lead and take a write, and waits until a restore from n1's store has it. */
-const assertSecondArchives = async (cluster: FormedCluster, storeFile: string): Promise<void> => {
+const assertSecondArchives = async (cluster: Cluster, storeFile: string): Promise<void> => {
   await eventually('n2 leads', async () => {
-    await stockade(['transfer', 'n2', '--data', cluster.data(0)]);
+    await stockade(['transfer', 'n2', '--data', cluster.node(0).directory]);
     return (await cluster.status(0)).store.leader.node_id === 'n2';
   });
-  await cluster.execute(1, 'CREATE TABLE late (id)');
+  await cluster.execute(1, ['CREATE TABLE late (id)']);
   const output = join(cluster.directory, 'restored.sqlite');
   await eventually('a restore has the write', async () => {
     rmSync(output, { force: true });
@@ -61,9 +69,9 @@ test('a voter that joins with a token archives to the directory of the cluster',
   const storeFile = join(cluster.directory, 'store.json');
   mkdirSync(join(cluster.directory, 'store'));
   writeJson(storeFile, { type: 'directory', path: 'store' });
-  await cluster.runFirst(...backupsTo(storeFile));
-  const { tokens } = await cluster.admit(0, ['n2']);
-  await cluster.runVoter(1, tokens[0] ?? '');
+  await runFirst(cluster, ...backupsTo(storeFile));
+  const { tokens } = await startAdmit(cluster, 0, ['n2']);
+  await runVoter(cluster, 1, tokens[0] ?? '');
   await assertSecondArchives(cluster, storeFile);
 
   await t.test('check shows what can be restored', async () => {
@@ -76,22 +84,22 @@ test('a voter that joins with a token archives to the directory of the cluster',
   });
 
   await t.test('a voter with a directory of its own starts, and an alarm says so', async () => {
-    const { tokens } = await cluster.admit(0, ['n4']);
+    const { tokens } = await startAdmit(cluster, 0, ['n4']);
     // The same store file as on n1, where its path is another directory.
     const ownFile = join(cluster.directory, 'machine', 'store.json');
     mkdirSync(join(cluster.directory, 'machine', 'store'), { recursive: true });
     writeJson(ownFile, readJson(storeFile));
-    await cluster.runVoter(3, tokens[0] ?? '', ...backupsTo(ownFile));
+    await runVoter(cluster, 3, tokens[0] ?? '', ...backupsTo(ownFile));
     await waitForStoreAlarm(cluster, 3, /machine.store lacks what the leader has archived/);
     assert.match(await check(cluster, 1), /^WRONG +alarms +n\d: store_not_shared/m);
   });
 
   await t.test('a read replica learns nothing of the store', async () => {
-    const { tokens } = await cluster.admit(0, ['n3'], ['--read-replica']);
-    const joining = cluster.join(2, tokens[0] ?? '', ['--no-start']);
+    const { tokens } = await startAdmit(cluster, 0, ['n3'], ['--read-replica']);
+    const joining = startJoin(cluster.node(2), tokens[0] ?? '', ['--no-start']);
     assert.equal(await joining.waitForExit(), 0, joining.stderr);
     assert.doesNotMatch(joining.stderr, /copied/);
-    assert.ok(!existsSync(join(cluster.data(2), 'backups.json')));
+    assert.ok(!existsSync(cluster.node(2).pathOf('backups.json')));
   });
 });
 
@@ -103,22 +111,36 @@ test(
     const { storeFile, key } = await startEncryptedStore(t);
     const original = { ...readJson(storeFile), identityFile: key };
     writeJson(storeFile, original);
-    await cluster.runFirst(...backupsTo(storeFile));
+    await runFirst(cluster, ...backupsTo(storeFile));
 
-    const id = readJson(join(cluster.data(0), 'data/identity.json')).cluster;
-    const request = join(cluster.data(1), 'n2.request');
+    const id = readJson(cluster.node(0).pathOf('data/identity.json')).cluster;
+    const request = cluster.node(1).pathOf('n2.request');
     const admission = join(cluster.directory, 'n2.admission');
-    const location = ['--advertise', '127.0.0.1', ...cluster.options(1)];
+    const location = [
+      '--advertise',
+      '127.0.0.1',
+      '--data',
+      cluster.node(1).directory,
+      ...cluster.node(1).portOptions,
+    ];
     await succeed('join', '--prepare', 'n2', '--cluster', id, ...location);
-    await succeed('admit', '--request', request, '--out', admission, '--data', cluster.data(0));
+    await succeed(
+      'admit',
+      '--request',
+      request,
+      '--out',
+      admission,
+      '--data',
+      cluster.node(0).directory,
+    );
     const record = Buffer.from(readJson(admission).clusterRecord, 'base64');
     assert.ok(record.includes('bucket') && !record.includes(original.secretAccessKey));
     const output = await succeed('join', '--certificate', admission, '--no-start', ...location);
     const missing = /NOT copied to backups.json: ([^.]+)/.exec(output)?.[1]?.split(', ') ?? [];
-    await cluster.runNode(1).waitForOutput(/"msg":"serving"/);
+    await cluster.node(1).serve();
     await waitForStoreAlarm(cluster, 1, /could not continue the backups/);
 
-    const copy = join(cluster.data(1), 'backups.json');
+    const copy = cluster.node(1).pathOf('backups.json');
     const added = Object.fromEntries(missing.map((name) => [name, original[name]]));
     writeJson(copy, { ...readJson(copy), ...added });
     await waitForStoreAlarm(cluster, 1, /^$/);

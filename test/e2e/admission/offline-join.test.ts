@@ -16,17 +16,19 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
-import { type CommandResult, eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { type CommandResult, stockade } from '#test/harness/command.ts';
+import { prepareEmptyCluster, runFirst } from '#test/harness/join.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { certsProgram } from '#test/support/programs.ts';
 
-let cluster: FormedCluster;
+let cluster: Cluster;
 let id = '';
 
 before(async () => {
-  cluster = await FormedCluster.prepare();
-  await cluster.runFirst();
-  const state = readFileSync(join(cluster.data(0), 'data', 'identity.json'), 'utf8');
+  cluster = await prepareEmptyCluster();
+  await runFirst(cluster);
+  const state = readFileSync(cluster.node(0).pathOf('data', 'identity.json'), 'utf8');
   id = (JSON.parse(state) as { cluster: string }).cluster;
 });
 after(() => cluster.remove());
@@ -40,10 +42,13 @@ const prepare = (at: number, name: string, clusterId = id): Promise<CommandResul
     clusterId,
     '--advertise',
     '127.0.0.1',
-    ...cluster.options(at),
+    '--data',
+    cluster.node(at).directory,
+    ...cluster.node(at).portOptions,
   ]);
 
-const requestPath = (at: number, name: string): string => join(cluster.data(at), `${name}.request`);
+const requestPath = (at: number, name: string): string =>
+  cluster.node(at).pathOf(`${name}.request`);
 
 /** Runs against the first node. */
 const admit = (
@@ -51,10 +56,19 @@ const admit = (
   out: string,
   ...extraArgs: readonly string[]
 ): Promise<CommandResult> =>
-  stockade(['admit', '--request', file, '--out', out, '--data', cluster.data(0), ...extraArgs]);
+  stockade([
+    'admit',
+    '--request',
+    file,
+    '--out',
+    out,
+    '--data',
+    cluster.node(0).directory,
+    ...extraArgs,
+  ]);
 
 const joinWith = (at: number, file: string) =>
-  cluster.start(['join', '--certificate', file, '--data', cluster.data(at)]);
+  cluster.command(['join', '--certificate', file, '--data', cluster.node(at).directory]);
 
 const scratchPath = (name: string): string => join(cluster.directory, name);
 
@@ -91,14 +105,14 @@ test('a node joins with a request file and an admission file, neither of which c
   assert.equal(statSync(out).mode & 0o777, 0o600);
   assert.doesNotMatch(readFileSync(out, 'utf8'), /PRIVATE/);
   await joinWith(1, out).waitForOutput(/^n2 is a member: n1 \(voter\), n2 \(\w+\)/m);
-  await cluster.execute(0, 'CREATE TABLE t (a)', "INSERT INTO t VALUES ('of n1')");
-  assert.match(await cluster.query(1, 'SELECT a FROM t'), /"of n1"/);
+  await cluster.execute(0, ['CREATE TABLE t (a)', "INSERT INTO t VALUES ('of n1')"]);
+  assert.match((await cluster.tryQuery(1, 'SELECT a FROM t', 'linearizable')).text, /"of n1"/);
 });
 
 test('certificates issued on an offline machine are accepted', async () => {
   assert.equal((await prepare(2, 'n3')).code, 0);
   const signed = scratchPath('signed');
-  const authority = join(cluster.data(0), 'authority');
+  const authority = cluster.node(0).pathOf('authority');
   for (const [csr, holder] of [
     ['peer.csr', 'node:n3'],
     ['https.csr', 'https:127.0.0.1'],
@@ -106,7 +120,7 @@ test('certificates issued on an offline machine are accepted', async () => {
     await promisify(execFile)(process.execPath, [
       certsProgram,
       'sign',
-      join(cluster.data(2), 'certs', csr),
+      cluster.node(2).pathOf('certs', csr),
       '--as',
       holder,
       '--host',
@@ -126,7 +140,7 @@ test('certificates issued on an offline machine are accepted', async () => {
     const { nodes } = (await cluster.status(0)).store;
     return nodes.length === 3 && nodes.every(({ suffrage }) => suffrage === 'voter');
   });
-  const keys = [1, 2].flatMap((at) => readdirSync(join(cluster.data(at), 'certs')));
+  const keys = [1, 2].flatMap((at) => readdirSync(cluster.node(at).pathOf('certs')));
   assert.ok(keys.includes('peer.key') && keys.includes('https.key'));
 });
 
@@ -193,7 +207,7 @@ test('ID-04 a modified admission file, or one for another node, is refused befor
   const result = await admit(requestPath(3, 'n4'), out);
   assert.equal(result.code, 0, result.stderr);
   const joinN4 = (file: string): Promise<CommandResult> =>
-    stockade(['join', '--certificate', file, '--data', cluster.data(3), '--no-start']);
+    stockade(['join', '--certificate', file, '--data', cluster.node(3).directory, '--no-start']);
   const text = JSON.parse(readFileSync(out, 'utf8')) as Record<string, string>;
   const tryAltered = (fields: Readonly<Record<string, string>>): Promise<CommandResult> =>
     joinN4(copyWithFields(out, scratchPath('altered'), fields));
@@ -220,7 +234,7 @@ test('ID-04 a modified admission file, or one for another node, is refused befor
   chmodSync(out, 0o600);
   const requestFile = copyWithFields(requestPath(3, 'n4'), scratchPath('altered'), {});
   assertRefused(await joinN4(requestFile), 78, /"stockade" must be admission/);
-  assert.throws(() => statSync(join(cluster.data(3), 'node.yaml')), { code: 'ENOENT' });
+  assert.throws(() => statSync(cluster.node(3).config), { code: 'ENOENT' });
   const again = await admit(requestPath(3, 'n4'), scratchPath('n4.again'));
   assert.equal(again.code, 0, 'a repeated request succeeds');
   assert.equal((await joinN4(scratchPath('n4.again'))).code, 0);
@@ -237,7 +251,10 @@ test('the output defaults to NAME.admission and overwrites only an admission for
   const cwd = scratchPath('here');
   mkdirSync(cwd);
   const admitHere = (): Promise<CommandResult> =>
-    stockade(['admit', '--request', requestPath(3, 'n4'), '--data', cluster.data(0)], cwd);
+    stockade(
+      ['admit', '--request', requestPath(3, 'n4'), '--data', cluster.node(0).directory],
+      cwd,
+    );
   const defaultOutput = join(cwd, 'n4.admission');
   for (const time of ['the first time', 'again']) {
     const admitted = await admitHere();
@@ -255,10 +272,10 @@ test('the output defaults to NAME.admission and overwrites only an admission for
 
 test('every form of admission is refused during a CA rotation', async () => {
   const authority = scratchPath('rotating');
-  cpSync(join(cluster.data(0), 'authority'), authority, { recursive: true });
+  cpSync(cluster.node(0).pathOf('authority'), authority, { recursive: true });
   chmodSync(authority, 0o700);
   AuthorityDirectory.open(authority).addGenerations(['peer']);
-  const locationArgs = ['--data', cluster.data(0), '--authority', authority];
+  const locationArgs = ['--data', cluster.node(0).directory, '--authority', authority];
   const expectedError =
     /the peer CA is being rotated: nodes cannot be admitted\n.*stockade rotate-ca/;
   const byToken = await stockade(['admit', 'n5', ...locationArgs]);

@@ -4,14 +4,15 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { openSink } from '#test/cluster/cdc/sink.ts';
-import { eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { prepareEmptyCluster, runFirst } from '#test/harness/join.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 process.umask(0o077);
 
 test('consumers of changes', async (t) => {
   const sink = await openSink(t);
-  const cluster = await FormedCluster.prepare();
+  const cluster = await prepareEmptyCluster();
   t.after(() => cluster.remove());
   const save = (name: string, content: string): string => {
     writeFileSync(join(cluster.directory, name), content);
@@ -30,16 +31,15 @@ test('consumers of changes', async (t) => {
     '--backup.auto.interval=1h',
     '--backup.auto.rebuild=true',
   ];
-  let node = await cluster.runFirst(...settings);
+  let node = await runFirst(cluster, ...settings);
   let lastId = 0;
   /** Inserts a row, and returns its message with the credentials that came with it. */
   const deliverRow = async () => {
     lastId += 1;
-    await cluster.execute(
-      0,
+    await cluster.execute(0, [
       'CREATE TABLE IF NOT EXISTS t(a)',
       `INSERT INTO t(rowid) VALUES (${lastId})`,
-    );
+    ]);
     const { headers, payload } = await eventually('the row arrives', async () =>
       sink.accepted.find(({ body }) => body.includes(`"table":"t","new_row_id":${lastId}`)),
     );
@@ -63,13 +63,13 @@ test('consumers of changes', async (t) => {
     async () => {
       const isTooLarge = () => (sink.requests.at(-1)?.body.length ?? 0) > 100_000;
       sink.response = () => ({ status: isTooLarge() ? 413 : 200 });
-      await cluster.execute(0, 'UPDATE t SET a = zeroblob(30000)');
+      await cluster.execute(0, ['UPDATE t SET a = zeroblob(30000)']);
       await eventually('the alarm has the size', async () => {
         const { text } = await cluster.request(0, '/status');
         return /cannot be posted: .* 413 for entry \d+, which alone has 12\d{4} bytes/.test(text);
       });
       await node.stop();
-      node = cluster.runNode(0, ...settings, '--cdc.rowIdsOnly=true');
+      node = cluster.node(0).start(...settings, '--cdc.rowIdsOnly=true');
       await node.waitForOutput(/"msg":"serving"/);
       assert.equal((await deliverRow()).history, first.history, 'a restart keeps the history');
     },
@@ -88,15 +88,15 @@ test('consumers of changes', async (t) => {
 
   await t.test('after a rebuild, an old position is gone although the log has passed it', () =>
     requireNewHistory(async () => {
-      rmSync(cluster.data(0), { recursive: true });
-      node = await cluster.runFirst(...settings);
+      rmSync(cluster.node(0).directory, { recursive: true });
+      node = await runFirst(cluster, ...settings);
     }),
   );
 
   await t.test('so it is after a recovery', () =>
     requireNewHistory(async () => {
-      await stockade(['recover', cluster.data(0), '--voters', 'n1', '--apply']);
-      await cluster.runNode(0, ...settings).waitForOutput(/"msg":"serving"/);
+      await stockade(['recover', cluster.node(0).directory, '--voters', 'n1', '--apply']);
+      await cluster.node(0).serve(...settings);
     }),
   );
 });

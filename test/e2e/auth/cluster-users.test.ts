@@ -6,9 +6,11 @@ import { after, before, test } from 'node:test';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import { idOfToken } from '#security/auth/credentials.ts';
 import { hashPassword } from '#security/auth/hash-password.ts';
-import { eventually, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import type { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { type Cluster, waitUntilReady } from '#test/harness/cluster.ts';
+import { type RunningCommand, stockade } from '#test/harness/command.ts';
+import { prepareEmptyCluster, runThree } from '#test/harness/join.ts';
+import { retryUntilReady } from '#test/harness/retry.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const password = 'a password of the tests';
 const hash = hashPassword(password, 10);
@@ -16,13 +18,14 @@ const basic = (name: string): string => `Basic ${btoa(`${name}:${password}`)}`;
 const entry = (username: string) => ({ username, password: hash, perms: ['query'] });
 const settings = ['--raft.electionMs', '2000'];
 
-let cluster: FormedCluster;
+let cluster: Cluster;
 let nodes: RunningCommand[] = [];
 let revokedHeader = '';
 
-const authPath = (at: number): string => join(cluster.data(at), 'auth.json');
+const authPath = (at: number): string => cluster.node(at).pathOf('auth.json');
 const usersAt = (at: number) => JSON.parse(readFileSync(authPath(at), 'utf8')) as object[];
-const run = (at: number, ...args: string[]) => stockade([...args, '--data', cluster.data(at)]);
+const run = (at: number, ...args: string[]) =>
+  stockade([...args, '--data', cluster.node(at).directory]);
 
 const runUserCommand = async (at: number, ...args: string[]) => {
   const result = await run(at, 'user', ...args);
@@ -32,22 +35,14 @@ const runUserCommand = async (at: number, ...args: string[]) => {
 
 /** The status of a read that the node serves without the leader; 0 if it does not listen. */
 const readStatus = (at: number, authorization: string): Promise<number> =>
-  cluster.request(at, '/db/query?level=none&q=SELECT+1', undefined, authorization).then(
+  cluster.request(at, '/db/query?level=none&q=SELECT+1', { headers: { authorization } }).then(
     ({ status }) => status,
     () => 0,
   );
 
 const start = (at: number, ...flags: string[]): void => {
-  nodes[at] = cluster.runNode(at, ...settings, ...flags);
+  nodes[at] = cluster.node(at).start(...settings, ...flags);
 };
-
-const waitUntilReady = (at: number) =>
-  eventually(`node ${at} is ready`, () =>
-    cluster.request(at, '/readyz').then(
-      ({ status }) => status === 200,
-      () => false,
-    ),
-  );
 
 const waitForAlarm = (at: number, name: string, isRaised: boolean) =>
   eventually(
@@ -56,9 +51,9 @@ const waitForAlarm = (at: number, name: string, isRaised: boolean) =>
   );
 
 before(async () => {
-  cluster = await FormedCluster.prepare();
-  nodes = await cluster.runThree(...settings);
-  await Promise.all([0, 1, 2].map(waitUntilReady));
+  cluster = await prepareEmptyCluster();
+  nodes = await runThree(cluster, ...settings);
+  await waitUntilReady(cluster, 0, 1, 2);
 });
 after(() => cluster.remove());
 
@@ -104,7 +99,7 @@ test('USR-02 later changes neither erase an edit nor end its alarm, and the edit
   await runUserCommand(0, 'token', 'revoke', stolen);
   await nodes[1]?.stop();
   start(1);
-  await waitUntilReady(1);
+  await waitUntilReady(cluster, 1);
   await addToken();
   for (const [at, text] of [
     [1, edited],
@@ -154,7 +149,7 @@ test('USR-01 a revocation holds at once on running nodes, and on a returning nod
     );
   for (const at of [0, 1]) assert.deepEqual(await statuses(at), [401, 401, 403, 200]);
   start(2);
-  await waitUntilReady(2);
+  await waitUntilReady(cluster, 2);
   assert.deepEqual(await statuses(2), [401, 401, 403, 200]);
 });
 
@@ -165,7 +160,10 @@ test('USR-03 no backup or query reveals current or former password hashes', asyn
     assert.ok(!backup.text.includes(hash), query);
   }
   for (const table of ['_stockade_values', 'sqlite_dbpage']) {
-    assert.match(await cluster.query(0, `SELECT * FROM ${table}`), /"error"/);
+    assert.match(
+      (await cluster.tryQuery(0, `SELECT * FROM ${table}`, 'linearizable')).text,
+      /"error"/,
+    );
   }
 });
 
@@ -177,43 +175,37 @@ test('USR-01 users survive a load, and reach a node through a snapshot', async (
     ['backup', file],
     ['restore', file, '--force'],
   ]) {
-    const result = await stockade([...args, '--server', cluster.data(0)]);
+    const result = await stockade([...args, '--server', cluster.node(0).directory]);
     assert.equal(result.code, 0, result.stderr);
   }
   // The leader keeps the log for a follower until it has been silent for two election timeouts.
   await eventually('n3 counts as inactive', async () => {
-    const client = await openAdminClient(join(cluster.data(0), 'data'));
+    const client = await openAdminClient(cluster.node(0).data);
     const { members } = await client.node.status().finally(() => client.close());
     return (members[2]?.silentMs ?? 0) > 8000;
   });
   for (const at of [0, 1])
-    assert.ok((await cluster.request(at, '/snapshot?trailing_logs=1', '')).status < 300);
+    assert.ok((await cluster.request(at, '/snapshot?trailing_logs=1', { body: '' })).status < 300);
   start(2);
-  await waitUntilReady(2);
+  await waitUntilReady(cluster, 2);
   assert.equal(await readStatus(2, basic('u0')), 401);
   assert.equal(await readStatus(2, basic('app')), 200);
   await nodes[2]?.waitForOutput(/snapshot installed/);
 });
 
 test('USR-04 without a quorum, auth.source=file gives access, and recovery keeps the replicated users', async () => {
-  await cluster.stopAll();
+  await cluster.stop();
   writeFileSync(authPath(0), JSON.stringify([...usersAt(0), entry('rescue')]));
   start(0, '--auth.source', 'file');
   await eventually(
     'the local user is served',
     async () => (await readStatus(0, basic('rescue'))) === 200,
   );
-  await cluster.stopAll();
-  const recovered = await stockade([
-    'recover',
-    join(cluster.data(0), 'data'),
-    '--voters',
-    'n1',
-    '--apply',
-  ]);
+  await cluster.stop();
+  const recovered = await stockade(['recover', cluster.node(0).data, '--voters', 'n1', '--apply']);
   assert.equal(recovered.code, 0, recovered.stderr);
   start(0);
-  await waitUntilReady(0);
+  await waitUntilReady(cluster, 0);
   assert.equal(await readStatus(0, basic('rescue')), 401);
   assert.equal(await readStatus(0, revokedHeader), 401);
   assert.equal(await readStatus(0, basic('app')), 200);

@@ -1,20 +1,19 @@
 // Users that a tool, such as a kubelet, distributes as a file to each node.
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { test } from 'node:test';
 import { hashPassword } from '#security/auth/hash-password.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import { prepareEmptyCluster, runThree } from '#test/harness/join.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 /** The longest that a kubelet needs to update a mounted Secret. */
 const distributionMs = 90_000;
 
 test('with auth.source=file, users_differ waits for the file to arrive, but not forever', async (t) => {
-  const cluster = await FormedCluster.prepare();
+  const cluster = await prepareEmptyCluster();
   t.after(() => cluster.remove());
-  await cluster.runThree('--raft.electionMs', '2000', '--auth.source', 'file');
-  const authPath = (at: number): string => join(cluster.data(at), 'auth.json');
+  await runThree(cluster, '--raft.electionMs', '2000', '--auth.source', 'file');
+  const authPath = (at: number): string => cluster.node(at).pathOf('auth.json');
   const hasAlarm = async (): Promise<boolean> =>
     (await cluster.request(1, '/status')).text.includes('users_differ');
   const users = JSON.parse(readFileSync(authPath(0), 'utf8')) as readonly object[];

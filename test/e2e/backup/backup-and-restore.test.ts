@@ -6,9 +6,12 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { S3Server } from '#test/backup/store/s3-server.ts';
-import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { documentedArgs } from '#test/e2e/support/documented-commands.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import { contentHashes } from '#test/e2e/support/writes.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { initFirst, prepareEmptyCluster, startAdmit, startJoin } from '#test/harness/join.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 process.umask(0o077);
 
@@ -21,36 +24,24 @@ interface BackupStatus {
   readonly alarms: readonly { readonly name: string }[];
 }
 
-const statusOf = async (cluster: FormedCluster, at: number): Promise<BackupStatus> =>
+const statusOf = async (cluster: Cluster, at: number): Promise<BackupStatus> =>
   JSON.parse((await cluster.request(at, '/status')).text) as BackupStatus;
 
 /** Prepares the first node without starting it, with more settings. */
-const initFirstNode = async (cluster: FormedCluster, settings: string): Promise<string> => {
-  const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)];
-  const initResult = await stockade(args);
-  assert.equal(initResult.code, 0, initResult.stderr);
-  const config = join(cluster.data(0), 'node.yaml');
-  appendFileSync(config, settings);
-  return config;
-};
-
-const startNode = async (cluster: FormedCluster, config: string) => {
-  const run = cluster.start(['run', '--config', config]);
-  await run.waitForOutput(/serving/);
-  return run;
-};
+const initFirstNode = async (cluster: Cluster, settings: string): Promise<void> =>
+  appendFileSync((await initFirst(cluster)).config, settings);
 
 /** Joins `n2` and waits until both nodes are ready. */
-const joinSecondNode = async (cluster: FormedCluster): Promise<void> => {
-  const { tokens } = await cluster.admit(0, ['n2']);
-  await cluster.join(1, tokens[0] ?? '').waitForOutput(/member/);
+const joinSecondNode = async (cluster: Cluster): Promise<void> => {
+  const { tokens } = await startAdmit(cluster, 0, ['n2']);
+  await startJoin(cluster.node(1), tokens[0] ?? '').waitForOutput(/member/);
 };
 
-const rows = (cluster: FormedCluster, at: number) =>
-  cluster.query(at, 'SELECT count(*), sum(a) FROM t', 'linearizable');
+const rows = async (cluster: Cluster, at: number) =>
+  (await cluster.tryQuery(at, 'SELECT count(*), sum(a) FROM t', 'linearizable')).text;
 
 test('scheduled backups can seed a new cluster and restore an existing one', async (t) => {
-  const [first, second] = [await FormedCluster.prepare(), await FormedCluster.prepare()];
+  const [first, second] = [await prepareEmptyCluster(), await prepareEmptyCluster()];
   for (const cluster of [first, second]) t.after(() => cluster.remove());
   const server = await S3Server.start(t);
   const storeFile = join(first.directory, 'store.json');
@@ -64,8 +55,9 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
     async () => {
       server.fault = denyAccess;
       const auto = `backup:\n  auto:\n    store: '${storeFile}'\n    interval: 1s\n    keep: 2\n    keepFor: 1s\n`;
-      await startNode(first, await initFirstNode(first, auto));
-      await first.execute(0, 'CREATE TABLE t(a)', 'INSERT INTO t VALUES(1),(2)');
+      await initFirstNode(first, auto);
+      await first.node(0).serve();
+      await first.execute(0, ['CREATE TABLE t(a)', 'INSERT INTO t VALUES(1),(2)']);
       const failing = await eventually('the alarm is raised', async () => {
         const status = await statusOf(first, 0);
         return status.alarms.some(({ name }) => name === 'archive_failed') && status;
@@ -80,13 +72,13 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       assert.match(backups.last_failure?.error ?? '', /AccessDenied.*under the prefix/);
       const metrics = (await first.request(0, '/metrics')).text;
       assert.match(metrics, /stockade_backup_runs_total\{result="failed"\} [1-9]/);
-      await first.stopAll();
+      await first.stop();
       server.fault = () => undefined;
     },
   );
 
   await t.test('a backup is taken only after a change, and two are retained', async () => {
-    const run = await startNode(first, join(first.data(0), 'node.yaml'));
+    const run = await first.node(0).serve();
     const waitForBackup = (count: number) =>
       eventually(`backup ${count}`, async () => {
         // A stalled machine may have raised a temporary alarm.
@@ -102,12 +94,12 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
     await waitForBackup(1);
     for (const count of [2, 3]) {
       await waitForSkippedBackup();
-      await first.execute(0, `INSERT INTO t VALUES(${count})`);
+      await first.execute(0, [`INSERT INTO t VALUES(${count})`]);
       await waitForBackup(count);
     }
     const { backups } = await statusOf(first, 0);
     content = backups.last_stored?.content ?? '';
-    assert.deepEqual(await first.digests(1), [content], 'the backup matches the replicas');
+    assert.deepEqual(await contentHashes(first, 1), [content], 'the backup matches the replicas');
     const metrics = (await first.request(0, '/metrics')).text;
     assert.match(metrics, /stockade_backup_runs_total\{result="stored"\} 3\n/);
     assert.match(metrics, /stockade_backup_newest_timestamp_seconds 1\d{9}(\.\d+)?\n/);
@@ -118,45 +110,45 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
     assert.doesNotMatch(run.stderr, /test\/secret/);
     const listed = await stockade(['backups', '--store', storeFile]);
     assert.equal(listed.stdout.match(/\.sqlite\.gz$/gm)?.length, 2, listed.stdout + listed.stderr);
-    await first.stopAll();
+    await first.stop();
   });
 
   await t.test(
     'a new cluster restores the backup exactly once, even if it is killed meanwhile',
     async () => {
       const from = `restore:\n  auto:\n    store: '${storeFile}'\n`;
-      const config = await initFirstNode(second, from);
+      await initFirstNode(second, from);
       server.fault = denyAccess;
-      const refused = second.start(['run', '--config', config]);
+      const refused = second.node(0).start();
       assert.equal(await refused.waitForExit(), 1, refused.stderr);
       assert.match(refused.stderr, /AccessDenied/);
-      assert.equal(existsSync(join(second.data(0), 'data', 'raft')), false, 'nothing was created');
+      assert.equal(existsSync(second.node(0).pathOf('data', 'raft')), false, 'nothing was created');
       server.fault = () => undefined;
-      const killed = second.start(['run', '--config', config]);
+      const killed = second.node(0).start();
       await killed.waitForOutput(/fetched and verified the backup to restore/);
       await killed.stop('SIGKILL');
-      const run = await startNode(second, config);
+      const run = await second.node(0).serve();
       assert.match(killed.stderr + run.stderr, /the cluster was initialized from a backup/);
       assert.match(await rows(second, 0), /\[\[4,8\]\]/);
       await eventually('the fetch process has removed its files', () =>
-        Promise.resolve(readdirSync(join(second.data(0), 'data', 'backups')).length === 0),
+        Promise.resolve(readdirSync(second.node(0).pathOf('data', 'backups')).length === 0),
       );
       await joinSecondNode(second);
       await eventually('the follower has the restored data', async () =>
         /\[\[4,8\]\]/.test(await rows(second, 1)),
       );
-      assert.deepEqual(await second.digests(2), [content, content]);
-      await second.execute(0, 'DELETE FROM t');
+      assert.deepEqual(await contentHashes(second, 2), [content, content]);
+      await second.execute(0, ['DELETE FROM t']);
       await run.stop();
-      const restarted = await startNode(second, config);
+      const restarted = await second.node(0).serve();
       assert.doesNotMatch(restarted.stderr, /initialized from a backup/);
       // The other node may have been the leader, and may be ahead of this one.
-      assert.match(await second.query(0, 'SELECT count(*) FROM t'), /\[\[0\]\]/);
+      assert.deepEqual(await second.query(0, 'SELECT count(*) FROM t', 'linearizable'), [[0]]);
     },
   );
 
   await t.test('the documented procedure restores from the store into new nodes', async () => {
-    const values = { STORE: storeFile, NODE: second.data(0) };
+    const values = { STORE: storeFile, NODE: second.node(0).directory };
     const listed = await stockade(documentedArgs('list-backups', values));
     assert.match(listed.stdout, /stockade-\d{8}T\d{6}\.\d{3}Z-/, listed.stderr);
     const result = await stockade(documentedArgs('restore-backup', values));
@@ -165,7 +157,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
     await eventually('both nodes have the restored data', async () =>
       /\[\[4,8\]\]/.test(await rows(second, 1)),
     );
-    assert.deepEqual(await second.digests(2), [content, content]);
+    assert.deepEqual(await contentHashes(second, 2), [content, content]);
   });
 
   await t.test(
@@ -177,7 +169,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       const file = join(second.directory, 'old.sqlite.gz');
       writeFileSync(file, server.objects.get(name) ?? '');
       const args = (path: string) =>
-        documentedArgs('restore-file', { FILE: path, NODE: second.data(0) });
+        documentedArgs('restore-file', { FILE: path, NODE: second.node(0).directory });
       assert.equal((await stockade(args(file))).code, 0);
       assert.match(await rows(second, 0), /\[\[3,5\]\]/, 'the older of the two');
       const bytes = readFileSync(file);
@@ -185,10 +177,10 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
       writeFileSync(file, bytes);
       assert.equal((await stockade(args(file))).code, 1);
       assert.match(await rows(second, 0), /\[\[3,5\]\]/);
-      const snapshot = await stockade(['snapshot', '--server', second.data(0)]);
+      const snapshot = await stockade(['snapshot', '--server', second.node(0).directory]);
       assert.equal(snapshot.code, 0, snapshot.stderr);
       assert.match(snapshot.stdout, /the log is compacted/);
-      const reaped = await stockade(['reap', '--server', second.data(0)]);
+      const reaped = await stockade(['reap', '--server', second.node(0).directory]);
       assert.match(reaped.stdout, /^\{"snapshots_reaped":\d+,"wals_checkpointed":\d+\}\n$/);
     },
   );
@@ -209,7 +201,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
         { username: '*', perms: ['status', 'ready'] },
       ];
       writeFileSync(scratchPath('rqlite-auth.json'), JSON.stringify(users));
-      const targetArgs = ['--force', '--server', second.data(0)];
+      const targetArgs = ['--force', '--server', second.node(0).directory];
       const auth = ['--auth', scratchPath('rqlite-auth.json'), '--file', scratchPath('auth.json')];
       const withoutForce = await stockade(['import', '--database', scratchPath('rqlite.db')]);
       assert.equal(withoutForce.code, 5, withoutForce.stderr);
@@ -221,7 +213,10 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
         ...targetArgs,
       ]);
       assert.equal(result.code, 0, result.stderr);
-      assert.match(await second.query(1, 'SELECT name FROM foo'), /fiona/);
+      assert.match(
+        (await second.tryQuery(1, 'SELECT name FROM foo', 'linearizable')).text,
+        /fiona/,
+      );
       const importedUsers = JSON.parse(readFileSync(scratchPath('auth.json'), 'utf8')) as {
         readonly username: string;
         readonly password?: string;
@@ -243,7 +238,7 @@ test('scheduled backups can seed a new cluster and restore an existing one', asy
         ...targetArgs,
       ]);
       assert.equal(dumped.code, 0, dumped.stderr);
-      assert.match(await second.query(0, 'SELECT a FROM bar'), /x/);
+      assert.match((await second.tryQuery(0, 'SELECT a FROM bar', 'linearizable')).text, /x/);
       writeFileSync(scratchPath('broken.db'), 'SQLite format 3\0 and then nothing');
       const broken = await stockade([
         'import',

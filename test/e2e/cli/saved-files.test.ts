@@ -3,17 +3,17 @@ import assert from 'node:assert/strict';
 import { lstatSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { stockade } from '#test/e2e/support/cluster.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { initFirst, prepareEmptyCluster } from '#test/harness/join.ts';
 
 process.umask(0o077);
 
 test('no command replaces a link, or a database that has a WAL', async (t) => {
-  const cluster = await FormedCluster.prepare();
+  const cluster = await prepareEmptyCluster();
   t.after(() => cluster.remove());
-  await stockade(['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)]);
-  const data = ['--data', cluster.data(0)];
-  await cluster.start(['run', ...data]).waitForOutput(/serving/);
+  await initFirst(cluster);
+  const data = ['--data', cluster.node(0).directory];
+  await cluster.command(['run', ...data]).waitForOutput(/serving/);
   const pathOf = (name: string): string => join(cluster.directory, name);
   const [file, link, store] = [pathOf('db'), pathOf('link'), pathOf('store.json')];
   // A backup leaves nothing beside itself that would stop the next one.

@@ -5,15 +5,16 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { confirmTicks, rankingTickMs, stallTicks } from '#cluster/leadership/limits.ts';
 import { requiresCommit, skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
-import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 import {
   FaultyCluster,
   type FaultyNode,
   needsFileFaults,
 } from '#test/e2e/support/faulty-cluster.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { PeerProxy } from '#test/e2e/support/peer-proxy.ts';
+import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import { prepareEmptyCluster, runFirst, startAdmit, startJoin } from '#test/harness/join.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { fillDisk, mountSmallDisk } from '#test/support/small-disk.ts';
 
 const mib = 1024 * 1024;
@@ -89,7 +90,7 @@ test(
 );
 
 test('the stalled link of a read replica raises no alarm', needsFileFaults, async (t) => {
-  const cluster = await FormedCluster.prepare();
+  const cluster = await prepareEmptyCluster();
   const pids: number[] = [];
   const proxy = await PeerProxy.listen([cluster.portBase + 1, cluster.portBase + 11], () => pids);
   t.after(async () => {
@@ -97,25 +98,25 @@ test('the stalled link of a read replica raises no alarm', needsFileFaults, asyn
     await cluster.remove();
   });
   const throughProxy = (at: number) => ['--peer.advertise', `127.0.0.1:${proxy.portOf(at)}`];
-  const leader = await cluster.runFirst(...throughProxy(0));
+  const leader = await runFirst(cluster, ...throughProxy(0));
   pids.push(leader.pid);
-  const { tokens } = await cluster.admit(0, ['r1'], ['--read-replica']);
-  assert.equal(await cluster.join(1, tokens[0] ?? '', ['--no-start']).waitForExit(), 0);
-  const replica = cluster.runNode(1, ...throughProxy(1));
+  const { tokens } = await startAdmit(cluster, 0, ['r1'], ['--read-replica']);
+  assert.equal(await startJoin(cluster.node(1), tokens[0] ?? '', ['--no-start']).waitForExit(), 0);
+  const replica = cluster.node(1).start(...throughProxy(1));
   pids.push(replica.pid);
   await eventually('both nodes use the proxy', async () => proxy.connected.size === 2);
   await replica.waitForOutput(/"msg":"serving"/);
-  await cluster.execute(0, 'CREATE TABLE t (a)');
+  await cluster.execute(0, ['CREATE TABLE t (a)']);
   await eventually('the replica has the table', async () =>
-    (await cluster.query(1, 'SELECT count(*) FROM t', 'none')).includes('[[0]]'),
+    (await cluster.tryQuery(1, 'SELECT count(*) FROM t', 'none')).text.includes('[[0]]'),
   );
 
   proxy.stallLarge(0, 1);
-  await cluster.execute(0, `INSERT INTO t VALUES ('${'x'.repeat(4000)}')`);
+  await cluster.execute(0, [`INSERT INTO t VALUES ('${'x'.repeat(4000)}')`]);
   await keepChecking(3, async () => {
     assert.doesNotMatch(leader.stderr + replica.stderr, /link_stalled|writes_stalled/);
   });
-  assert.match(await cluster.query(1, 'SELECT count(*) FROM t', 'none'), /\[\[0]]/);
+  assert.deepEqual(await cluster.query(1, 'SELECT count(*) FROM t', 'none'), [[0]]);
 });
 
 const needsBoth = needsFileFaults.skip ? needsFileFaults : requiresCommit(previousRelease);

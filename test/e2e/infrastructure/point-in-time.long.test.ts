@@ -15,8 +15,12 @@ import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { restoreFrom } from '#test/backup/support.ts';
 import { fileOf } from '#test/db/load/support.ts';
-import { Cluster, eventually, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import { contentHashes } from '#test/e2e/support/writes.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { initFirst, prepareEmptyCluster } from '#test/harness/join.ts';
+import { retryUntilReady } from '#test/harness/retry.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 import { startEncryptedStore } from './encrypted-store.ts';
 import { requires } from './programs.ts';
@@ -198,15 +202,14 @@ test('restores to any index match the cluster', requires('age', 'weed'), async (
   });
 
   await t.test('the store and the key alone start a new cluster', async () => {
-    const next = await FormedCluster.prepare();
+    const next = await prepareEmptyCluster();
     t.after(() => next.remove());
     const keyed = join(directory, 'keyed.json');
     const storeSettings = JSON.parse(readFileSync(storeFile, 'utf8'));
     writeFileSync(keyed, JSON.stringify({ ...storeSettings, identityFile: key }));
-    await stockade(['init', '--name', 'n1', '--advertise', '127.0.0.1', ...next.options(0)]);
-    const config = join(next.data(0), 'node.yaml');
-    appendFileSync(config, `restore:\n  auto:\n    store: '${keyed}'\n`);
-    await next.start(['run', '--config', config]).waitForOutput(/serving/);
-    assert.deepEqual(await next.digests(1), [hashes.get(lastIndex)]);
+    const first = await initFirst(next);
+    appendFileSync(first.config, `restore:\n  auto:\n    store: '${keyed}'\n`);
+    await first.serve();
+    assert.deepEqual(await contentHashes(next, 1), [hashes.get(lastIndex)]);
   });
 });

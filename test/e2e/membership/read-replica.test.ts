@@ -3,29 +3,30 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
-import { eventually, steadyElectionMs, stockade } from '#test/e2e/support/cluster.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import type { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { type Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import { type RunningCommand, stockade } from '#test/harness/command.ts';
+import { initAndAdmit, prepareEmptyCluster, startAdmit, startJoin } from '#test/harness/join.ts';
+import { eventually } from '#test/harness/wait.ts';
 
-let cluster: FormedCluster;
+let cluster: Cluster;
 let second: RunningCommand;
 let replica: RunningCommand;
 
 before(async () => {
-  cluster = await FormedCluster.prepare();
-  const [token = ''] = await cluster.init(['n2']);
-  second = cluster.join(1, token);
+  cluster = await prepareEmptyCluster();
+  const [token = ''] = await initAndAdmit(cluster, ['n2']);
+  second = startJoin(cluster.node(1), token);
   await second.waitForOutput(/^n2 is a member/m);
-  const { run, tokens } = await cluster.admit(0, ['r1'], ['--read-replica']);
-  replica = cluster.join(2, tokens[0] ?? '');
+  const { run, tokens } = await startAdmit(cluster, 0, ['r1'], ['--read-replica']);
+  replica = startJoin(cluster.node(2), tokens[0] ?? '');
   await replica.waitForOutput(/^r1 is a member: .*r1 \(read-replica\)/m);
   assert.equal(await run.waitForExit(), 0);
-  await cluster.execute(0, 'CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)');
+  await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
 });
 after(() => cluster.remove());
 
 const runCommand = (at: number, args: readonly string[]) =>
-  stockade([...args, '--data', cluster.data(at)]);
+  stockade([...args, '--data', cluster.node(at).directory]);
 
 /** The members as one node reports them in JSON. */
 const nodesAt = async (at: number) => {
@@ -48,9 +49,9 @@ const waitForRoles = (at: number, roles: Readonly<Record<string, string>>): Prom
   });
 
 test('a read replica forwards writes and serves reads locally', async () => {
-  assert.doesNotMatch(await cluster.execute(2, 'INSERT INTO t VALUES (2)'), /error/);
+  await cluster.execute(2, ['INSERT INTO t VALUES (2)']);
   await eventually('the replica has both rows', async () =>
-    /\[\[2\]\]/.test(await cluster.query(2, 'SELECT count(*) FROM t', 'auto')),
+    /\[\[2\]\]/.test((await cluster.tryQuery(2, 'SELECT count(*) FROM t', 'auto')).text),
   );
   const [votersOnly, withNonvoters] = await Promise.all([
     cluster.request(2, '/nodes'),
@@ -66,17 +67,17 @@ test('without voters a read replica serves `auto` reads, but none that need fres
   await eventually('there is no leader', async () =>
     /error/.test((await cluster.request(2, '/db/query?level=weak&q=SELECT%201')).text),
   );
-  assert.match(await cluster.query(2, 'SELECT count(*) FROM t', 'auto'), /\[\[2\]\]/);
+  assert.deepEqual(await cluster.query(2, 'SELECT count(*) FROM t', 'auto'), [[2]]);
   const fresh = '/db/query?level=none&freshness=1ms&q=SELECT%201';
   await eventually('the data is older than a millisecond', async () =>
     (await cluster.request(2, fresh)).text.includes('stale read'),
   );
   // For later tests: n2 keeps its leadership through a stall, and leaves when it is stopped.
   const settings = [`--raft.electionMs=${steadyElectionMs}`, '--cluster.leaveOnStop=true'];
-  second = cluster.start(['run', '--config', join(cluster.data(1), 'node.yaml'), ...settings]);
+  second = cluster.node(1).start(...settings);
   await second.waitForOutput(/"msg":"serving"/);
   await eventually('there is a leader again', async () =>
-    /\[\[2\]\]/.test(await cluster.query(2, 'SELECT count(*) FROM t', 'weak')),
+    /\[\[2\]\]/.test((await cluster.tryQuery(2, 'SELECT count(*) FROM t', 'weak')).text),
   );
 });
 
@@ -97,7 +98,7 @@ test('status and nodes print tables, and ready sets the exit code', async () => 
 });
 
 test('status --watch refreshes until Ctrl-C and exits with 0', async () => {
-  const watching = cluster.start(['status', '--watch', '--data', cluster.data(0)]);
+  const watching = cluster.command(['status', '--watch', '--data', cluster.node(0).directory]);
   await watching.waitForOutput(/node {5}n1[\s\S]*node {5}n1/);
   assert.equal(await watching.stop('SIGINT'), 0);
 });
@@ -135,7 +136,11 @@ test('a follower has the leader change users and the deny list, but a read repli
   }
   const password = (await runOnFollower(...addUser)).trim();
   const login = `Basic ${btoa(`app:${password}`)}`;
-  assert.equal((await cluster.request(1, '/db/query?q=SELECT+1', undefined, login)).status, 200);
+  assert.equal(
+    (await cluster.request(1, '/db/query?q=SELECT+1', { headers: { authorization: login } }))
+      .status,
+    200,
+  );
   await runOnFollower('deny', '--serial', '0ABC');
   assert.match(await runOnFollower('deny', '--list'), /ABC/i);
   await runOnFollower('deny', '--lift', '--serial', '0ABC');
@@ -160,15 +165,14 @@ test('a voter can promote a replica once, after which it votes and can lead', as
 });
 
 test('a node configured to leave on shutdown is removed, even if it was the leader', async () => {
-  const config = join(cluster.data(2), 'node.yaml');
   await replica.stop();
-  const leaving = cluster.start(['run', '--config', config, '--cluster.leaveOnStop', 'true']);
+  const leaving = cluster.node(2).start('--cluster.leaveOnStop', 'true');
   await leaving.waitForOutput(/"msg":"serving"/);
   await transfer(2, 'r1', 'r1');
   assert.equal(await leaving.stop(), 0);
   assert.match(leaving.stdout + leaving.stderr, /this node left the cluster permanently/);
   await waitForRoles(0, { n1: 'voter', n2: 'voter' });
-  const restarted = cluster.start(['run', '--config', config]);
+  const restarted = cluster.node(2).start();
   await restarted.waitForOutput(/removed_from_cluster: r1 was removed/);
   await restarted.stop();
 });
@@ -176,5 +180,5 @@ test('a node configured to leave on shutdown is removed, even if it was the lead
 test('one of two voters can leave, but the last voter cannot', async () => {
   assert.equal(await second.stop(), 0);
   await waitForRoles(0, { n1: 'voter' });
-  assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /\[\[2\]\]/);
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM t', 'linearizable'), [[2]]);
 });

@@ -3,15 +3,16 @@ import assert from 'node:assert/strict';
 import { appendFileSync, chmodSync, cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { prepareEmptyCluster, runFirst, runVoter, startAdmit } from '#test/harness/join.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 test('removing the renewing node raises an alarm, until an early copy of the CA takes over', async (t) => {
-  const cluster = await FormedCluster.prepare();
+  const cluster = await prepareEmptyCluster();
   t.after(() => cluster.remove());
-  const config = join(cluster.data(1), 'node.yaml');
+  const { config } = cluster.node(1);
   const check = async (...args: readonly string[]) => {
-    const run = cluster.start(['check', '--config', config, ...args]);
+    const run = cluster.command(['check', '--config', config, ...args]);
     return { code: await run.waitForExit(), stdout: run.stdout };
   };
   const checkShows = (...lines: readonly RegExp[]) =>
@@ -21,16 +22,16 @@ test('removing the renewing node raises an alarm, until an early copy of the CA 
     });
   const onSecond = (...args: readonly string[]) =>
     eventually(`${args.join(' ')} succeeds`, async () => {
-      return (await stockade([...args, '--data', cluster.data(1)])).code === 0;
+      return (await stockade([...args, '--data', cluster.node(1).directory])).code === 0;
     });
 
-  const first = await cluster.runFirst();
+  const first = await runFirst(cluster);
   const copy = join(cluster.directory, 'copy');
-  cpSync(join(cluster.data(0), 'authority'), copy, { recursive: true });
+  cpSync(cluster.node(0).pathOf('authority'), copy, { recursive: true });
   chmodSync(copy, 0o700);
-  const { tokens } = await cluster.admit(0, ['n2', 'n3']);
-  const second = await cluster.runVoter(1, tokens[0] ?? '');
-  await cluster.runVoter(2, tokens[1] ?? '', '--cluster.replicaWrites', 'false');
+  const { tokens } = await startAdmit(cluster, 0, ['n2', 'n3']);
+  const second = await runVoter(cluster, 1, tokens[0] ?? '');
+  await runVoter(cluster, 2, tokens[1] ?? '', '--cluster.replicaWrites', 'false');
   await checkShows(
     /^ok +fault tolerance +survives 1 failure: 3 of 3 /m,
     /^WEAK +settings of the voters +cluster.replicaWrites is true on n1 and n2, but false on n3$/m,
@@ -50,7 +51,7 @@ test('removing the renewing node raises an alarm, until an early copy of the CA 
   appendFileSync(config, `ca:\n  directory: ${copy}\n`);
   assert.equal((await check('--node-only')).code, 0);
   await second.stop();
-  await cluster.runNode(1).waitForOutput(/"msg":"serving"/);
+  await cluster.node(1).serve();
   await checkShows(/^ok +certificate renewal +by n2$/m, /^ok +alarms /m);
   await onSecond('renew', '--authority', copy);
 });

@@ -10,9 +10,10 @@ import { flipBit } from '#test/db/flip-bit.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { type Status, untilArchived } from '#test/e2e/backup/stores.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { eventually, steadyElectionMs, stockade } from '#test/e2e/support/cluster.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import { prepareManualCluster, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
+import { steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { prepareEmptyCluster, runFirst, startAdmit, runVoter } from '#test/harness/join.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { previousRelease, programOfCommit, refusedRelease } from '#test/e2e/support/old-release.ts';
 import { compactLog } from '#test/e2e/support/writes.ts';
 
@@ -238,21 +239,21 @@ test(
 );
 
 test('growing from one node and replacing a node are checked without an alarm', async (t) => {
-  const cluster = await FormedCluster.prepare();
+  const cluster = await prepareEmptyCluster();
   t.after(() => cluster.remove());
   const settings = ['--raft.electionMs', String(steadyElectionMs)];
-  const first = await cluster.runFirst(...settings);
+  const first = await runFirst(cluster, ...settings);
   const runs = [first];
   const add = async (at: number, name: string): Promise<void> => {
     const index = (await cluster.status(0)).store.raft.commit_index;
     await eventually('the log is compacted', async () => {
-      await cluster.execute(0, 'CREATE TABLE IF NOT EXISTS t (a)', 'INSERT INTO t VALUES (1)');
-      await cluster.request(0, '/snapshot?trailing_logs=1', '');
+      await cluster.tryExecute(0, ['CREATE TABLE IF NOT EXISTS t (a)', 'INSERT INTO t VALUES (1)']);
+      await cluster.request(0, '/snapshot?trailing_logs=1', { body: '' });
       const { text } = await cluster.request(0, '/status');
       return Number(/"last_snapshot_index": ?"?(\d+)/.exec(text)?.[1]) >= index;
     });
-    const { tokens } = await cluster.admit(0, [name]);
-    runs.push(await cluster.runVoter(at, tokens[0] ?? assert.fail(), ...settings));
+    const { tokens } = await startAdmit(cluster, 0, [name]);
+    runs.push(await runVoter(cluster, at, tokens[0] ?? assert.fail(), ...settings));
     const content = await eventually('the voters are compared', async () => {
       const { text } = await cluster.request(0, '/consistency');
       const { content } = JSON.parse(text) as { content: Content | null };
@@ -263,7 +264,7 @@ test('growing from one node and replacing a node are checked without an alarm', 
   await add(1, 'n2');
   await add(2, 'n3');
   await runs[2]?.stop();
-  assert.equal((await stockade(['remove', 'n3', '--data', cluster.data(0)])).code, 0);
+  assert.equal((await stockade(['remove', 'n3', '--data', cluster.node(0).directory])).code, 0);
   await add(3, 'n4');
   const loggedChecks = (): number => first.stderr.match(/content check finished/g)?.length ?? 0;
   await eventually('the last check is logged', async () => loggedChecks() >= 3);

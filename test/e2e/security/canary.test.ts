@@ -7,13 +7,15 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { formatJoinToken, parseJoinToken } from '#cluster/join/token.ts';
 import { requires, requiresThat } from '#test/e2e/infrastructure/programs.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
-import { FormedCluster, readFileIfExists } from '#test/e2e/support/formed-cluster.ts';
 import { processTreeOf } from '#test/e2e/support/process-tree.ts';
-import type { RunningCommand } from '#test/e2e/support/running-command.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import type { RunningCommand } from '#test/harness/command.ts';
+import { readFileIfExists } from '#test/harness/files.ts';
+import { initAndAdmit, prepareEmptyCluster, startJoin } from '#test/harness/join.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const row = 'canary-row-4f1d9c27aa5e';
-let cluster: FormedCluster;
+let cluster: Cluster;
 let token = '';
 let nodes: readonly RunningCommand[] = [];
 const openMask = 0;
@@ -55,7 +57,8 @@ const proxyTo = async (port: number): Promise<{ proxy: RecordingProxy; address: 
   return { proxy, address: await proxy.listen() };
 };
 
-const password = (): string => readFileSync(join(cluster.data(0), 'admin.password'), 'utf8').trim();
+const password = (): string =>
+  readFileSync(cluster.node(0).pathOf('admin.password'), 'utf8').trim();
 
 /** The encodings in which a secret could leak. */
 const encodingsOf = (secret: Buffer | string): readonly string[] => {
@@ -80,19 +83,17 @@ const assertNoCanary = (where: string, content: string, canaries: readonly strin
 
 before(async () => {
   maskBefore = process.umask(openMask);
-  cluster = await FormedCluster.prepare();
-  [token = ''] = await cluster.init(['n2']);
+  cluster = await prepareEmptyCluster();
+  [token = ''] = await initAndAdmit(cluster, ['n2']);
   const { proxy, address } = await proxyTo(cluster.portBase + 2);
   const proxiedToken = formatJoinToken({ ...parseJoinToken(token), addresses: [address] });
-  await cluster.join(1, proxiedToken).waitForOutput(/n2 is a member/);
+  await startJoin(cluster.node(1), proxiedToken).waitForOutput(/n2 is a member/);
   assert.ok(proxy.bytes.length > 1000, 'the join passed through the proxy');
-  await cluster.stopAll();
+  await cluster.stop();
   const starting: RunningCommand[] = [];
   for (const at of [0, 1]) {
     const peer = await proxyTo(cluster.portBase + 10 * at + 1);
-    const config = join(cluster.data(at), 'node.yaml');
-    const advertise = ['--peer.advertise', peer.address];
-    starting.push(cluster.start(['run', '--config', config, ...advertise]));
+    starting.push(cluster.node(at).start('--peer.advertise', peer.address));
   }
   nodes = starting;
   for (const node of nodes) await node.waitForOutput(/serving/);
@@ -109,20 +110,24 @@ const listFiles = (directory: string): readonly string[] =>
     .map((entry) => join(entry.parentPath, entry.name));
 
 test('TLS-01 peer and join traffic reveals no row, token or password', async () => {
-  await cluster.execute(0, 'CREATE TABLE t (a)');
+  await cluster.execute(0, ['CREATE TABLE t (a)']);
   // Writing to both nodes covers forwarding and replication.
   for (const at of [0, 1]) {
-    const text = await cluster.execute(at, `INSERT INTO t VALUES ('${row}')`);
+    const { text } = await cluster.tryExecute(at, [`INSERT INTO t VALUES ('${row}')`]);
     assert.match(text, /"rows_affected":1/);
   }
-  for (const at of [0, 1]) assert.match(await cluster.query(at, 'SELECT a FROM t'), /canary-row/);
+  for (const at of [0, 1])
+    assert.match(
+      (await cluster.tryQuery(at, 'SELECT a FROM t', 'linearizable')).text,
+      /canary-row/,
+    );
   // Large writes prove that the data passed through the proxies. The first may bypass them, until
   // the new addresses are committed.
   const received = (): number => proxies.reduce((sum, proxy) => sum + proxy.bytes.length, 0);
   const before = received();
   const large = row.repeat(20_000);
   await eventually('a large row passed through', async () => {
-    await cluster.execute(0, `INSERT INTO t VALUES ('${large}')`);
+    await cluster.tryExecute(0, [`INSERT INTO t VALUES ('${large}')`]);
     return received() > before + large.length;
   });
   for (const proxy of proxies) {
@@ -136,7 +141,7 @@ test('TLS-01 peer and join traffic reveals no row, token or password', async () 
 test('LEAK-06 logs, /status and data files contain no secrets, and logs contain no rows', async () => {
   const logs = [
     ...nodes.map((node) => node.stderr + node.stdout),
-    ...[0, 1].map((at) => readFileSync(join(cluster.data(at), 'node.log'), 'utf8')),
+    ...[0, 1].map((at) => readFileSync(cluster.node(at).pathOf('node.log'), 'utf8')),
   ];
   for (const log of logs) assertNoCanary('a log', log, [...secrets(), ...encodingsOf(row)]);
   for (const at of [0, 1]) {
@@ -144,7 +149,7 @@ test('LEAK-06 logs, /status and data files contain no secrets, and logs contain 
     assert.equal(status, 200);
     assertNoCanary('/status', text, [...secrets(), row]);
   }
-  const data = [0, 1].flatMap((at) => listFiles(join(cluster.data(at), 'data')));
+  const data = [0, 1].flatMap((at) => listFiles(cluster.node(at).data));
   const contents = data.map(readFileIfExists);
   assert.ok(
     contents.some((content) => content.includes(row)),
@@ -152,7 +157,7 @@ test('LEAK-06 logs, /status and data files contain no secrets, and logs contain 
   );
   // The only private key in a data directory is the renewal key, which must not be a TLS key.
   const tlsKeys = [0, 1]
-    .flatMap((at) => listFiles(join(cluster.data(at), 'certs')))
+    .flatMap((at) => listFiles(cluster.node(at).pathOf('certs')))
     .filter((path) => path.endsWith('.key'))
     .map((path) => readFileIfExists(path).split('\n')[2] ?? '');
   const allButRenewalKey = [...secrets().filter((one) => one !== 'PRIVATE KEY'), ...tlsKeys];
@@ -228,7 +233,10 @@ test(
 
 test('PERM-05 PERM-06 PERM-07 PERM-08 under an open umask every file of a node is 0600 and every directory 0700, certificates aside', () => {
   for (const at of [0, 1]) {
-    const entries = readdirSync(cluster.data(at), { recursive: true, withFileTypes: true });
+    const entries = readdirSync(cluster.node(at).directory, {
+      recursive: true,
+      withFileTypes: true,
+    });
     for (const entry of entries) {
       const path = join(entry.parentPath, entry.name);
       // A running node may have removed the file.

@@ -12,9 +12,6 @@ import { after, before, test } from 'node:test';
 import { bodyBytesMax } from '#base/limits.ts';
 import { proposeDeadlineMs } from '#http/limits.ts';
 import { extensionAt, needsCompiler } from '#test/db/extensions/support.ts';
-import { type Cluster, eventually, removeDirectory, timeoutMs } from '#test/e2e/support/cluster.ts';
-import { readFileIfExists } from '#test/e2e/support/formed-cluster.ts';
-import { sendRequest } from '#test/e2e/support/request.ts';
 import {
   endless,
   expiringIn,
@@ -25,6 +22,10 @@ import {
   type TestUser,
   type UserEntry,
 } from '#test/e2e/support/token-users.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { readFileIfExists, removeDirectory } from '#test/harness/files.ts';
+import { sendRequest } from '#test/harness/request.ts';
+import { eventually, timeoutMs } from '#test/harness/wait.ts';
 import { batch, execute } from '#test/http/hrana/client.ts';
 import { closeStream, openStream, SocketClient } from '#test/http/hrana/socket-client.ts';
 import { OidcIssuer } from '#test/security/auth/oidc-issuer.ts';

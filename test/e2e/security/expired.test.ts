@@ -11,9 +11,11 @@ import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { newToken } from '#security/auth/credentials.ts';
 import { buildCertificate, newPrivateKey } from '#security/tls/build-certificate.ts';
 import { authorityKinds } from '#security/tls/certificate.ts';
-import { eventually, retryDuringElection, stockade } from '#test/e2e/support/cluster.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import type { RunningCommand } from '#test/e2e/support/running-command.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { type RunningCommand, stockade } from '#test/harness/command.ts';
+import { prepareEmptyCluster, runThree } from '#test/harness/join.ts';
+import { retryDuringElection } from '#test/harness/retry.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { oidServerAuth } from '#test/security/tls/der.ts';
 import {
   type Changes,
@@ -27,14 +29,14 @@ import {
 const firstLifetimeMs = 4000;
 const allNodes = [0, 1, 2] as const;
 
-let cluster: FormedCluster;
+let cluster: Cluster;
 let nodes: RunningCommand[] = [];
 
 before(async () => {
-  cluster = await FormedCluster.prepare();
-  nodes = await cluster.runThree();
-  await cluster.execute(0, 'CREATE TABLE t (a)', 'INSERT INTO t VALUES (1), (2), (3)');
-  renameSync(join(cluster.data(0), 'authority'), offlineAuthority());
+  cluster = await prepareEmptyCluster();
+  nodes = await runThree(cluster);
+  await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1), (2), (3)']);
+  renameSync(cluster.node(0).pathOf('authority'), offlineAuthority());
 });
 after(() => cluster.remove());
 
@@ -49,8 +51,10 @@ const reissueCertificates = (notAfter: Date, nodeIndexes: readonly number[] = al
     key: read(authorityDirectory, `${kind}-ca.g1.key`),
   });
   for (const at of nodeIndexes) {
-    const certs = join(cluster.data(at), 'certs');
-    const { cluster: id } = JSON.parse(read(cluster.data(at), 'data', 'identity.json')) as {
+    const certs = cluster.node(at).pathOf('certs');
+    const { cluster: id } = JSON.parse(
+      read(cluster.node(at).directory, 'data', 'identity.json'),
+    ) as {
       cluster: string;
     };
     const write = (name: string, changes: Changes): void => {
@@ -71,7 +75,7 @@ const reissueCertificates = (notAfter: Date, nodeIndexes: readonly number[] = al
   }
 };
 
-const run = (at: number): RunningCommand => cluster.runNode(at);
+const run = (at: number): RunningCommand => cluster.node(at).start();
 
 const logOf = (at: number): string => nodes[at]?.stderr ?? '';
 
@@ -85,7 +89,7 @@ const requestUnverified = (at: number, path: string, body?: string): Promise<[nu
         path,
         method: body === undefined ? 'GET' : 'POST',
         rejectUnauthorized: false,
-        auth: `admin:${readFileSync(join(cluster.data(0), 'admin.password'), 'utf8').trim()}`,
+        auth: `admin:${readFileSync(cluster.node(0).pathOf('admin.password'), 'utf8').trim()}`,
         headers: body === undefined ? {} : { 'content-type': 'application/json' },
         agent: false,
       },
@@ -139,7 +143,7 @@ test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and with the 
     });
   }
   await assert.rejects(cluster.request(0, '/readyz'), { code: 'CERT_HAS_EXPIRED' });
-  const ready = await stockade(['ready', '--data', cluster.data(0)]);
+  const ready = await stockade(['ready', '--data', cluster.node(0).directory]);
   assert.equal(ready.code, 4);
   assert.match(ready.stderr, /n1 is not ready: certificate peer expired on/);
   for (const at of allNodes) {
@@ -158,16 +162,16 @@ test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and with the 
     assert.equal(status, 200, text);
     assert.doesNotMatch(text, /error/);
   }
-  await cluster.stopAll();
+  await cluster.stop();
   nodes = allNodes.map(run);
   for (const node of nodes)
     await node.waitForOutput(/waiting for a new certificate.*stockade renew/);
   await nodes[0]?.stop();
-  renameSync(offlineAuthority(), join(cluster.data(0), 'authority'));
+  renameSync(offlineAuthority(), cluster.node(0).pathOf('authority'));
   nodes[0] = run(0);
   for (const node of nodes) await node.waitForOutput(/"serving"/);
-  assert.match(await cluster.query(0, 'SELECT count(*) FROM t'), /\[\[6\]\]/);
-  assert.doesNotMatch(await cluster.execute(2, 'INSERT INTO t VALUES (5)'), /error/);
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM t', 'linearizable'), [[6]]);
+  await cluster.execute(2, ['INSERT INTO t VALUES (5)']);
   await eventually(
     'the node is ready',
     async () => (await cluster.request(1, '/readyz')).status === 200,
@@ -175,10 +179,17 @@ test('EXP-01 EXP-02 EXP-03 expiry of all certificates is reported, and with the 
 });
 
 test('a node that was off until it expired comes back with one command, but only with its own key', async () => {
-  renameSync(join(cluster.data(0), 'authority'), offlineAuthority());
+  renameSync(cluster.node(0).pathOf('authority'), offlineAuthority());
   const renew = () =>
-    stockade(['renew', 'n3', '--data', cluster.data(0), '--authority', offlineAuthority()]);
-  const keyPath = join(cluster.data(2), 'certs', 'peer.key');
+    stockade([
+      'renew',
+      'n3',
+      '--data',
+      cluster.node(0).directory,
+      '--authority',
+      offlineAuthority(),
+    ]);
+  const keyPath = cluster.node(2).pathOf('certs', 'peer.key');
   const startExpired = async (key: string): Promise<RunningCommand> => {
     writeFileSync(keyPath, key);
     reissueCertificates(new Date(Date.now() - 60_000), [2]);
@@ -190,10 +201,10 @@ test('a node that was off until it expired comes back with one command, but only
   await eventually('n3 is renewed', async () => (await renew()).code === 0);
   await nodes[2]?.stop('SIGKILL');
   // It may have been the leader.
-  await cluster.query(0, 'SELECT 1');
+  await cluster.tryQuery(0, 'SELECT 1', 'linearizable');
   const ownKey = readFileSync(keyPath, 'utf8');
 
-  const historyPath = join(cluster.data(2), 'data', 'key-history.json');
+  const historyPath = cluster.node(2).pathOf('data', 'key-history.json');
   renameSync(historyPath, `${historyPath}.own`);
   const impostor = await startExpired(newPrivateKey());
   assert.match((await renew()).stderr, /n3: its key is not the one on record/);
@@ -205,12 +216,12 @@ test('a node that was off until it expired comes back with one command, but only
   const { code, stderr } = await renew();
   assert.equal(code, 0, stderr);
   await node.waitForOutput(/"serving"/);
-  assert.match(await cluster.query(2, 'SELECT count(*) FROM t'), /\[\[7\]\]/);
+  assert.deepEqual(await cluster.query(2, 'SELECT count(*) FROM t', 'linearizable'), [[7]]);
 });
 
 test('a token raises an alarm only if it is in use and expires soon, until it is revoked', async () => {
   const user = (...args: readonly string[]) =>
-    stockade(['user', ...args, '--data', cluster.data(0)]);
+    stockade(['user', ...args, '--data', cluster.node(0).directory]);
   const tokens = [2, 2, 20].map((days) => ({ ...newToken(cryptoRandom), days }));
   const [admin] = JSON.parse((await user('export')).stdout) as object[];
   const entries = tokens.map(({ id, digest, days }) => ({
@@ -223,7 +234,11 @@ test('a token raises an alarm only if it is in use and expires soon, until it is
   assert.equal((await user('apply', file)).code, 0);
   const [used = assert.fail(), , longLived = assert.fail()] = tokens;
   for (const { token } of [longLived, used]) {
-    assert.equal((await cluster.request(0, '/whoami', undefined, `Bearer ${token}`)).status, 200);
+    assert.equal(
+      (await cluster.request(0, '/whoami', { headers: { authorization: `Bearer ${token}` } }))
+        .status,
+      200,
+    );
   }
   const alarm = async () =>
     (await cluster.request(0, '/status')).text.match(/token \w+ of admin[^"]*/g) ?? undefined;
@@ -252,14 +267,14 @@ const expireAuthorities = (notAfter: Date): void => {
     writeFileSync(authority.generationPath(kind, 1, 'crt'), pem);
     writeFileSync(authority.trustPath(kind), pem);
     for (const at of allNodes)
-      writeFileSync(join(cluster.data(at), 'certs', `${kind}-ca.crt`), pem);
+      writeFileSync(cluster.node(at).pathOf('certs', `${kind}-ca.crt`), pem);
   }
 };
 
 test('EXP-03 a cluster whose CAs have expired comes back as the guide says', async () => {
-  const authority = join(cluster.data(0), 'authority');
+  const authority = cluster.node(0).pathOf('authority');
   const rotate = (...args: readonly string[]) =>
-    stockade(['rotate-ca', ...args, '--data', cluster.data(0)]);
+    stockade(['rotate-ca', ...args, '--data', cluster.node(0).directory]);
   await Promise.all(nodes.map((node) => node.stop()));
   const expiry = new Date(Date.now() - 60_000);
   expireAuthorities(expiry);
@@ -273,7 +288,7 @@ test('EXP-03 a cluster whose CAs have expired comes back as the guide says', asy
   assert.equal((await rotate('--expired')).code, 0);
   const files = authorityKinds.map((kind) => join(authority, `${kind}-ca.crt`));
   for (const at of allNodes) {
-    const config = join(cluster.data(at), 'node.yaml');
+    const { config } = cluster.node(at);
     assert.equal((await stockade(['trust-ca', ...files, '--config', config])).code, 0);
   }
   nodes = allNodes.map(run);
@@ -282,9 +297,9 @@ test('EXP-03 a cluster whose CAs have expired comes back as the guide says', asy
   assert.equal(code, 0, stderr);
   for (const at of allNodes) {
     assert.equal(
-      readFileSync(join(cluster.data(at), 'certs', 'peer-ca.crt'), 'utf8'),
+      readFileSync(cluster.node(at).pathOf('certs', 'peer-ca.crt'), 'utf8'),
       AuthorityDirectory.open(authority).certificate('peer', 2),
     );
-    assert.match(await cluster.query(at, 'SELECT count(*) FROM t'), /\[\[7\]\]/);
+    assert.deepEqual(await cluster.query(at, 'SELECT count(*) FROM t', 'linearizable'), [[7]]);
   }
 });

@@ -1,42 +1,32 @@
 // The limits on handshakes and connections, as the operator of one node meets them.
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { after, before, type TestContext, test } from 'node:test';
-import { eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
-import { sendRequest } from '#test/e2e/support/request.ts';
-import { killAndWait } from '#test/e2e/support/run-node.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { initFirst, prepareEmptyCluster } from '#test/harness/join.ts';
+import { serving } from '#test/harness/node.ts';
+import { sendRequest } from '#test/harness/request.ts';
 import { chainShapes } from '#test/security/tls/costly-handshakes.ts';
-import { stockadeProgram } from '#test/support/programs.ts';
 
-let cluster: FormedCluster;
+let cluster: Cluster;
 
 before(async () => {
-  cluster = await FormedCluster.prepare();
-  await stockade(['init', '--name', 'n1', '--advertise', '127.0.0.1', ...cluster.options(0)]);
+  cluster = await prepareEmptyCluster();
+  await initFirst(cluster);
 });
 after(() => cluster.remove());
 
 /** Runs the node after a shell command. Returns a function that waits for a line of its log. */
-const start = async (t: TestContext, shell: string, nodeOptions: readonly string[] = []) => {
-  const command = [...nodeOptions, stockadeProgram, 'run', '--config', 'node.yaml'];
-  const child = spawn('sh', ['-c', `${shell}; exec "$0" "$@"`, process.execPath, ...command], {
-    cwd: cluster.data(0),
-    env: { PATH: '/usr/bin:/bin' },
-  });
-  t.after(() => killAndWait(child, 'SIGTERM'));
-  let log = '';
-  child.stderr.on('data', (chunk) => {
-    log += chunk;
-  });
-  const logged = (pattern: RegExp) => eventually(`${pattern}`, async () => pattern.test(log));
-  await logged(/"msg":"serving"/);
-  return logged;
+const start = async (t: TestContext, shell: string, runtimeOptions: readonly string[] = []) => {
+  const wrapper = ['sh', '-c', `${shell}; exec "$0" "$@"`];
+  const run = cluster.node(0).startWith({ wrapper, runtimeOptions });
+  t.after(() => run.stop());
+  await run.waitForOutput(serving);
+  return (pattern: RegExp) => run.waitForOutput(pattern);
 };
 
 const readyz = (identity: object = {}) =>

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
 import { connect, type NetConnectOpts, type Socket } from 'node:net';
-import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { after, before, type TestContext, test } from 'node:test';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
@@ -20,44 +19,45 @@ import { frameKind } from '#replication/transport/frame-kind.ts';
 import { encodeRefusal } from '#replication/transport/hello.ts';
 import type { CallReply } from '#replication/transport/transport.ts';
 import { joinAlpn, peerAlpn, peerDialOptions } from '#security/tls/tls-options.ts';
-import { eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { FormedCluster } from '#test/e2e/support/formed-cluster.ts';
 import {
   createClaim,
   createHostileKey,
   openHostileConnection,
   signClaim,
 } from '#test/e2e/support/hostile-joining-node.ts';
-import type { RunningCommand } from '#test/e2e/support/running-command.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { type RunningCommand, stockade } from '#test/harness/command.ts';
+import { initFirst, prepareEmptyCluster, startAdmit, startJoin } from '#test/harness/join.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { fakePeerOn } from '#test/replication/transport/fake-peer.ts';
 import { heartbeat, openNode, until } from '#test/replication/transport/nodes.ts';
 import { issueNode } from '#test/security/tls/test-pki.ts';
 
 const n1 = nodeNameFrom('n1');
 const host = '127.0.0.1';
-let cluster: FormedCluster;
+let cluster: Cluster;
 let leader: RunningCommand;
 let replica: RunningCommand;
 let tokenLine = '';
 let token: JoinToken;
 
 const readNodeFile = (at: number, path: string): string =>
-  readFileSync(join(cluster.data(at), path), 'utf8');
-const command = (...args: string[]) => stockade([...args, '--data', cluster.data(0)]);
+  readFileSync(cluster.node(at).pathOf(path), 'utf8');
+const command = (...args: string[]) => stockade([...args, '--data', cluster.node(0).directory]);
 const startLeader = async (...settings: string[]): Promise<void> => {
-  leader = cluster.start(['run', '--config', join(cluster.data(0), 'node.yaml'), ...settings]);
+  leader = cluster.node(0).start(...settings);
   await leader.waitForOutput(/"msg":"serving"/);
 };
 
 before(async () => {
-  cluster = await FormedCluster.prepare();
-  await stockade(['init', '--name', 'n1', '--advertise', host, ...cluster.options(0)]);
+  cluster = await prepareEmptyCluster();
+  await initFirst(cluster);
   await startLeader();
   [tokenLine = ''] = (
-    await cluster.admit(0, ['r1'], ['--read-replica', '--hosts', 'lb.example.com'])
+    await startAdmit(cluster, 0, ['r1'], ['--read-replica', '--hosts', 'lb.example.com'])
   ).tokens;
   token = parseJoinToken(tokenLine);
-  await cluster.execute(0, 'CREATE TABLE t (a)');
+  await cluster.execute(0, ['CREATE TABLE t (a)']);
 });
 after(() => cluster.remove());
 
@@ -128,14 +128,14 @@ test('PEER-06 PEER-07 a node joins during a flood from its own address, and the 
     flood(t, to, 350, await clientHello({ ALPNProtocols: [protocol] }));
   }
   await leader.waitForOutput(/too many unauthenticated connections/);
-  replica = cluster.join(1, tokenLine);
+  replica = startJoin(cluster.node(1), tokenLine);
   await replica.waitForOutput(/^r1 is a member/m);
   const lines = leader.stderr.slice(logOffset).match(/port was refused/g)?.length ?? 0;
   assert.ok(lines <= 3 * (61 + (performance.now() - startedMs) / 10_000), `${lines} lines`);
 });
 
 test('PEER-06 idle connections and malformed requests on the admin socket do not block commands', async (t) => {
-  const path = join(cluster.data(0), 'data', 'admin.sock');
+  const path = cluster.node(0).pathOf('data', 'admin.sock');
   const calls = [
     null,
     {},
@@ -158,7 +158,7 @@ test('PEER-06 idle connections and malformed requests on the admin socket do not
 });
 
 test('PEER-02 a certificate that was never admitted cannot stop a node', async () => {
-  const directory = AuthorityDirectory.open(join(cluster.data(0), 'authority'));
+  const directory = AuthorityDirectory.open(cluster.node(0).pathOf('authority'));
   const authority = { certificate: directory.certificate('peer'), key: directory.key('peer') };
   const issued = issueNode({
     authority,
@@ -178,10 +178,13 @@ test('PEER-02 a certificate that was never admitted cannot stop a node', async (
 
 test('PEER-05 forwarded writes are audited with their node, and refused if replicas are read-only', async () => {
   for (const value of [1, 2, 3]) {
-    assert.match(await cluster.execute(1, `INSERT INTO t VALUES (${value})`), /"rows_affected":1/);
+    assert.match(
+      (await cluster.tryExecute(1, [`INSERT INTO t VALUES (${value})`])).text,
+      /"rows_affected":1/,
+    );
   }
   await leader.stop();
-  const events = readdirSync(cluster.data(0), { recursive: true, encoding: 'utf8' })
+  const events = readdirSync(cluster.node(0).directory, { recursive: true, encoding: 'utf8' })
     .filter((path) => /audit[^/]*\.\w+$/.test(path))
     .flatMap((path) => readNodeFile(0, path).split('\n'))
     .filter((line) =>
@@ -191,17 +194,20 @@ test('PEER-05 forwarded writes are audited with their node, and refused if repli
   assert.ok(counts.reduce((sum, count) => sum + count, 0) >= 3, events.join('\n'));
   await startLeader('--cluster.replicaWrites', 'false');
   assert.match(
-    await cluster.execute(1, 'DELETE FROM t'),
+    (await cluster.tryExecute(1, ['DELETE FROM t'])).text,
     /replicaWrites is off.*"permission_denied"/,
   );
-  assert.equal((await cluster.request(1, '/db/request', '["DELETE FROM t"]')).status, 403);
+  assert.equal(
+    (await cluster.request(1, '/db/request', { body: '["DELETE FROM t"]' })).status,
+    403,
+  );
   const texts = ['DELETE FROM t', 'BEGIN', 'ROLLBACK', 'SELECT count(*) FROM t'];
   const requests = texts.map((sql) => ({ type: 'execute', stmt: { sql } }));
   assert.match(
-    (await cluster.request(1, '/v2/pipeline', JSON.stringify({ requests }))).text,
+    (await cluster.request(1, '/v2/pipeline', { body: JSON.stringify({ requests }) })).text,
     /(?:replicaWrites is off.*"SQLITE_AUTH".*){2}"value":"3"/,
   );
-  assert.match(await cluster.query(1, 'SELECT count(*) FROM t', 'weak'), /\[\[3\]\]/);
+  assert.deepEqual(await cluster.query(1, 'SELECT count(*) FROM t', 'weak'), [[3]]);
 });
 
 test('PEER-03 PEER-04 the key of a replica cannot lead, move the term or crash the leader, and its alarm ends with its removal', async (t) => {

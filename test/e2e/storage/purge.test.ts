@@ -13,8 +13,12 @@ import { encodeLoadStep, loadIdBytes } from '#protocol/load-step.ts';
 import { Purge } from '#server/purge/purge.ts';
 import { openSink } from '#test/cluster/cdc/sink.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
-import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { FormedCluster, readFileIfExists } from '#test/e2e/support/formed-cluster.ts';
+import { contentHashes } from '#test/e2e/support/writes.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { readFileIfExists } from '#test/harness/files.ts';
+import { prepareEmptyCluster, runThree } from '#test/harness/join.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { makeLeader, openNodePair } from '#test/server/node-pair.ts';
 import { mountSmallDisk } from '#test/support/small-disk.ts';
 
@@ -68,7 +72,7 @@ const schema = [
 
 test('of 5,000 deleted markers, none stays on a member, or in the store after its retention', async (t) => {
   const sink = await openSink(t);
-  const cluster = await FormedCluster.prepare();
+  const cluster = await prepareEmptyCluster();
   t.after(() => cluster.remove());
   const pathOf = (name: string): string => join(cluster.directory, name);
   const store = pathOf('store');
@@ -85,14 +89,14 @@ test('of 5,000 deleted markers, none stays on a member, or in the store after it
     '--raft.electionMs=5000',
   ];
   const rareBackups = [...settings, '--backup.auto.interval=1h'];
-  const nodes = await cluster.runThree(...rareBackups);
+  const nodes = await runThree(cluster, ...rareBackups);
   const run = async (args: readonly string[], input?: string) => {
-    const command = cluster.start(args, input);
+    const command = cluster.command(args, { input });
     return { code: await command.waitForExit(), output: command.stderr + command.stdout };
   };
-  const atFollower = [...purgeArgs, '--data', cluster.data(1)];
+  const atFollower = [...purgeArgs, '--data', cluster.node(1).directory];
 
-  await cluster.execute(0, ...schema);
+  await cluster.execute(0, schema);
   sink.response = () => ({ status: 503 });
   for (let first = 0; first < markerCount; first += 1000) {
     const rows = Array.from(
@@ -100,19 +104,19 @@ test('of 5,000 deleted markers, none stays on a member, or in the store after it
       (_, at) => `('ada@example.com', '${markerOf(first + at)}'), ('bob@example.com', 'kept')`,
     );
     const insert = `INSERT INTO person(email, note) VALUES ${rows.join()}`;
-    assert.doesNotMatch(await cluster.execute(0, insert, 'ANALYZE'), /error/);
+    await cluster.execute(0, [insert, 'ANALYZE']);
   }
-  await cluster.digests(3);
+  await contentHashes(cluster, 3);
   await nodes[2]?.stop();
   await eventually(
     'the store has markers',
     async () => Object.keys(await search(store)).length > 0,
   );
   renameSync(store, pathOf('away'));
-  assert.equal((await run([...deleteArgs, '--data', cluster.data(0)])).code, 0);
-  mkdirSync(join(cluster.data(0), 'data/diverged'));
-  writeFileSync(join(cluster.data(0), 'data/diverged/state.sqlite'), markerOf(0));
-  const before = JSON.stringify(await search(cluster.data(0)));
+  assert.equal((await run([...deleteArgs, '--data', cluster.node(0).directory])).code, 0);
+  mkdirSync(cluster.node(0).pathOf('data/diverged'));
+  writeFileSync(cluster.node(0).pathOf('data/diverged/state.sqlite'), markerOf(0));
+  const before = JSON.stringify(await search(cluster.node(0).directory));
   t.diagnostic(before);
   for (const place of ['/db/', '/raft/', '/changes/']) assert.ok(before.includes(place), place);
 
@@ -137,19 +141,19 @@ test('of 5,000 deleted markers, none stays on a member, or in the store after it
   });
 
   await t.test('after an interruption, and under writes, it purges every member', async () => {
-    await cluster.runNode(2, ...rareBackups).waitForOutput(/"msg":"serving"/);
-    const interrupted = cluster.start([...atFollower, '--force']);
+    await cluster.node(2).serve(...rareBackups);
+    const interrupted = cluster.command([...atFollower, '--force']);
     await interrupted.waitForOutput(/rewriting/);
     await interrupted.stop();
     const purging = run(atFollower, 'yes\n');
-    const write = () => cluster.execute(0, "INSERT INTO person(note) VALUES ('new')");
+    const write = () => cluster.execute(0, ["INSERT INTO person(note) VALUES ('new')"]);
     const { code, output } = await eventually('the purge ends', async () => {
-      assert.doesNotMatch(await write(), /error/);
+      await write();
       return Promise.race([purging, Promise.resolve(undefined)]);
     });
     t.diagnostic(output);
     assert.equal(code, 0, output);
-    for (const at of [0, 1, 2]) assert.deepEqual(await search(cluster.data(at)), {});
+    for (const at of [0, 1, 2]) assert.deepEqual(await search(cluster.node(at).directory), {});
     assert.match(output, /tables places,.*ends after 20.*free blocks.*bucket/s);
     const index = Number(/before entry (\d+)/.exec(output)?.[1]);
     await eventually('the backup is stored', async () => {
@@ -157,24 +161,27 @@ test('of 5,000 deleted markers, none stays on a member, or in the store after it
       const { backups } = JSON.parse((await cluster.request(leader, '/status')).text);
       return backups.last_stored?.index >= index;
     });
-    assert.match(readFileIfExists(join(cluster.data(2), 'data/audit/audit.log')), /erase for n2/);
-    assert.equal(new Set(await cluster.digests(3)).size, 1);
+    assert.match(readFileIfExists(cluster.node(2).pathOf('data/audit/audit.log')), /erase for n2/);
+    assert.equal(new Set(await contentHashes(cluster, 3)).size, 1);
     const verified = await run(['backups', 'verify', '--store', pathOf('backups.json')]);
     assert.equal(verified.code, 0, verified.output);
   });
 
   await t.test('the other rows survive a restart, and retention cleans the store', async () => {
     assert.notDeepEqual(await search(store), {});
-    await cluster.stopAll();
+    await cluster.stop();
     const retention = ['--backup.auto.interval=2s', '--backup.auto.keepFor=2s'];
-    const restarted = [0, 2].map((at) => cluster.runNode(at, ...settings, ...retention));
+    const restarted = [0, 2].map((at) => cluster.node(at).start(...settings, ...retention));
     for (const node of restarted) await node.waitForOutput(/"msg":"serving"/);
-    assert.match(await cluster.query(2, "SELECT count(*) FROM search('kept')"), /\[\[5000\]\]/);
+    assert.deepEqual(
+      await cluster.query(2, "SELECT count(*) FROM search('kept')", 'linearizable'),
+      [[5000]],
+    );
     await eventually('the store has no marker', async () => {
-      await cluster.execute(0, "INSERT INTO person(note) VALUES ('later')");
+      await cluster.tryExecute(0, ["INSERT INTO person(note) VALUES ('later')"]);
       return Object.keys(await search(store)).length === 0;
     });
-    await cluster.stopAll();
+    await cluster.stop();
     const listed = await run(listArgs.map((arg) => (arg.endsWith('.json') ? pathOf(arg) : arg)));
     t.diagnostic(listed.output);
     assert.equal(listed.code, 0, listed.output);

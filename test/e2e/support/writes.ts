@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { hashPassword } from '#security/auth/hash-password.ts';
-import { type Cluster, eventually } from './cluster.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const password = 'a password of the tests';
 
@@ -55,6 +56,15 @@ export const assertReplicasMatch = async (cluster: Cluster): Promise<void> => {
     );
   }
 };
+
+/** The content hashes, once this many nodes have reported. */
+export const contentHashes = (cluster: Cluster, count: number): Promise<readonly string[]> =>
+  eventually('all nodes report their content hash', async () => {
+    const { json } = await cluster.request(0, '/consistency', { method: 'POST' });
+    const { content } = json as { content?: { nodes: readonly { digest: string }[] } | null };
+    const digests = content?.nodes.map(({ digest }) => digest).filter((one) => one !== '') ?? [];
+    return digests.length === count && digests;
+  });
 
 /** Has a node discard what it has logged so far, so that a stopped node needs a snapshot. */
 export const compactLog = async (cluster: Cluster, nodeIndex: number): Promise<void> => {

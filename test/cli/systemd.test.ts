@@ -7,9 +7,8 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { createWatchdogCheck, notifySystemd, watchdogIntervalMs } from '#cli/systemd.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { bootstrapOptions, prepareBootstrap } from '#test/harness/bootstrap.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const command = '/usr/bin/systemd-notify';
 const python = '/usr/bin/python3';
@@ -111,13 +110,10 @@ test(
   needsTools,
   async (t) => {
     const { path, received } = await listen(t);
-    const nodes = await BootstrapNodes.prepare(1);
+    const nodes = await prepareBootstrap(1);
     t.after(() => nodes.remove());
-    const config = join(nodes.directoryOf(0), 'node.yaml');
-    const args = ['run', '--config', config, '--cluster.bootstrapExpect', '1', ...nodes.join([0])];
     const environment = { NOTIFY_SOCKET: path, WATCHDOG_USEC: '1800000' };
-    const run = new RunningCommand(args, { environment });
-    t.after(() => run.stop());
+    const run = nodes.node(0).startWith({ environment }, ...bootstrapOptions(nodes));
     await run.waitForOutput(/"memoryBytes":\d{9,},"msg":"serving"/);
     await eventually('READY=1 is received', () => Promise.resolve(received().includes('READY=1')));
     await eventually('the watchdog is fed repeatedly', () =>

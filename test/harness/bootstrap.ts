@@ -15,8 +15,12 @@ export const prepareBootstrap = async (count: number): Promise<Cluster> => {
 };
 
 /** The options of `stockade run` with which these nodes, by default all, form a cluster. */
-export const bootstrapOptions = (cluster: Cluster, nodeIndexes = cluster.indexes): string[] => [
-  `--cluster.bootstrapExpect=${nodeIndexes.length}`,
+export const bootstrapOptions = (
+  cluster: Cluster,
+  nodeIndexes = cluster.indexes,
+  expectedCount = nodeIndexes.length,
+): string[] => [
+  `--cluster.bootstrapExpect=${expectedCount}`,
   `--cluster.join=${nodeIndexes.map((at) => cluster.node(at).peerAddress).join()}`,
 ];
 

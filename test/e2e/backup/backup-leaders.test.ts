@@ -3,9 +3,10 @@ import assert from 'node:assert/strict';
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
-import { eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
-import type { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { bootstrapOptions, prepareBootstrap } from '#test/harness/bootstrap.ts';
+import { steadyElectionMs } from '#test/harness/cluster.ts';
+import type { RunningCommand } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 process.umask(0o077);
 
@@ -40,7 +41,7 @@ const storedManifests = (directory: string): readonly Manifest[] => {
 };
 
 test('across three leaders, only the leader takes backups, and only after a change', async (t) => {
-  const nodes = await BootstrapNodes.prepare(3);
+  const nodes = await prepareBootstrap(3);
   t.after(() => nodes.remove());
   const store = join(nodes.directory, '..', 'store');
   mkdirSync(store);
@@ -56,12 +57,12 @@ test('across three leaders, only the leader takes backups, and only after a chan
     String(steadyElectionMs),
   ];
   const start = (at: number): RunningCommand =>
-    nodes.run(at, 3, [...nodes.join(allNodes), ...extraArgs]);
+    nodes.node(at).start(...bootstrapOptions(nodes), ...extraArgs);
   const runs = allNodes.map(start);
   for (const run of runs) await run.waitForOutput(/"msg":"serving"/);
 
   const statusOf = async (at: number): Promise<Status> =>
-    JSON.parse(await nodes.request(at, '/status')) as Status;
+    JSON.parse(await nodes.responseText(at, '/status')) as Status;
   const leaderAmong = (observers: readonly number[]): Promise<number> =>
     eventually('the nodes agree on a leader', async () => {
       const leaders = await Promise.all(
@@ -84,14 +85,14 @@ test('across three leaders, only the leader takes backups, and only after a chan
   const waitForNewestAt = (follower: number, leader: number) =>
     eventually(`n${follower + 1} knows the newest backup`, async () => {
       const newestIn = async (at: number, path: string) =>
-        /"newest":"[^"]+"/.exec(await nodes.request(at, path))?.[0];
+        /"newest":"[^"]+"/.exec(await nodes.responseText(at, path))?.[0];
       const newest = await newestIn(leader, '/status');
       return newest !== undefined && newest === (await newestIn(follower, '/cluster'));
     });
   const authors: string[] = [];
   const writeAndAwaitBackup = async (at: number, sql: string): Promise<void> => {
     authors.push(`n${at + 1}`);
-    await nodes.request(at, '/db/execute', JSON.stringify([sql]));
+    await nodes.responseText(at, '/db/execute', JSON.stringify([sql]));
     await eventually(`backup ${authors.length} by n${at + 1}`, () =>
       Promise.resolve(storedManifests(store).length >= authors.length),
     );
@@ -127,7 +128,7 @@ test('across three leaders, only the leader takes backups, and only after a chan
   // Leadership is not transferred to a node that is still catching up.
   await eventually('the first node is the leader again', async () => {
     if ((await leaderAmong(allNodes)) === first) return true;
-    await nodes.request(second, '/leader?wait', JSON.stringify({ id: `n${first + 1}` }));
+    await nodes.responseText(second, '/leader?wait', JSON.stringify({ id: `n${first + 1}` }));
     return undefined;
   });
   await waitForSkippedBackup(first);

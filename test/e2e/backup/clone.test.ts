@@ -3,31 +3,32 @@ import assert from 'node:assert/strict';
 import { cpSync, lstatSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
-import { eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { bootstrapOptions, prepareBootstrap } from '#test/harness/bootstrap.ts';
+import { stockade } from '#test/harness/command.ts';
+import { serving } from '#test/harness/node.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { restoreRows, type Status, storeKinds, untilArchived } from './stores.ts';
 
 process.umask(0o077);
 
-const serving = /"msg":"serving"/;
 const [original, clone] = [0, 1];
 
 for (const { name, options, create } of storeKinds) {
   test(`BAK-08: a clone writes to ${name}`, options, async (t) => {
-    const nodes = await BootstrapNodes.prepare(2);
+    const nodes = await prepareBootstrap(2);
     t.after(() => nodes.remove());
     const storeFile = await create(t);
     const settings = ['--backup.auto.store', storeFile, '--backup.auto.interval', '1h'];
-    const start = async () => {
-      const node = nodes.run(original, 1, [...nodes.join([original]), ...settings]);
-      await node.waitForOutput(serving);
-      return node;
-    };
+    const start = () =>
+      nodes.node(original).serve(...bootstrapOptions(nodes, [original]), ...settings);
     const statusOf = async (at: number): Promise<Status> =>
-      JSON.parse(await nodes.request(at, '/status'));
+      JSON.parse(await nodes.responseText(at, '/status'));
     /** Returns the timeline that has the write. */
     const write = async (at: number, sql: string): Promise<number> => {
-      assert.doesNotMatch(await nodes.request(at, '/db/execute', JSON.stringify([sql])), /error/);
+      assert.doesNotMatch(
+        await nodes.responseText(at, '/db/execute', JSON.stringify([sql])),
+        /error/,
+      );
       return untilArchived(() => statusOf(at));
     };
     const insert = (at: number, value: string) => write(at, `INSERT INTO t VALUES('${value}')`);
@@ -37,7 +38,7 @@ for (const { name, options, create } of storeKinds) {
     const copyTo = (directory: string): string => {
       const path = join(nodes.directory, directory);
       const filter = (source: string) => !lstatSync(source).isSocket();
-      cpSync(nodes.directoryOf(original), path, { recursive: true, filter });
+      cpSync(nodes.node(original).directory, path, { recursive: true, filter });
       const config = join(path, 'node.yaml');
       const text = readFileSync(config, 'utf8');
       writeFileSync(
@@ -47,7 +48,7 @@ for (const { name, options, create } of storeKinds) {
       return config;
     };
     const runClone = async (config: string): Promise<number> => {
-      const node = nodes.runConfig(config, settings);
+      const node = nodes.command(['run', '--config', config, ...settings]);
       await node.waitForOutput(serving);
       const timeline = await insert(clone, 'clone');
       await node.stop();
@@ -83,11 +84,9 @@ for (const { name, options, create } of storeKinds) {
       assert.deepEqual((await restore('--timeline', '2')).rows, ['a', 'clone']);
       assert.match((await backups('discard', '--timeline', '2')).stderr, /pass --force/);
 
-      const rebuilt = nodes.run(1, 1, [
-        ...nodes.join([1]),
-        ...settings,
-        '--backup.auto.rebuild=true',
-      ]);
+      const rebuilt = nodes
+        .node(1)
+        .start(...bootstrapOptions(nodes, [1]), ...settings, '--backup.auto.rebuild=true');
       assert.equal(await rebuilt.waitForExit(), 1);
       assert.match(rebuilt.stderr, /timeline 1 ends.*timeline 2 ends/);
 

@@ -7,13 +7,15 @@ import { type TestContext, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ArchivedDatabase, oneTable } from '#test/backup/support.ts';
 import { requires, requiresCommit, requiresThat } from '#test/e2e/infrastructure/programs.ts';
-import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
-import { eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 import { FileFaults } from '#test/e2e/support/file-faults.ts';
 import { programOfCommit, releaseWithoutFirstSnapshot } from '#test/e2e/support/old-release.ts';
 import { processTreeOf, sendSignal } from '#test/e2e/support/process-tree.ts';
-import type { RunningCommand } from '#test/e2e/support/running-command.ts';
 import { canMountVolatileDisk, VolatileDisk } from '#test/e2e/support/volatile-disk.ts';
+import { bootstrapOptions, prepareBootstrap } from '#test/harness/bootstrap.ts';
+import { steadyElectionMs } from '#test/harness/cluster.ts';
+import type { RunningCommand } from '#test/harness/command.ts';
+import { serving } from '#test/harness/node.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 
 type Source = 'rebuild' | 'restore.auto';
@@ -44,13 +46,12 @@ const followerSteps: readonly Step[] = [
   ['the current generation', /^db\/.*CURRENT/],
 ];
 
-const serving = /"msg":"serving"/;
 const birdsPath = '/db/query?level=none&q=SELECT+group_concat(name)+FROM+birds+WHERE+rowid<3';
 const allBirds = /\[\["kite,wren"\]\]/;
 
 /** Empty nodes, and a store with one row in its backup and one in its archive. */
 const prepare = async (t: TestContext, source: Source, count = 3) => {
-  const nodes = await BootstrapNodes.prepare(count);
+  const nodes = await prepareBootstrap(count);
   const disks: VolatileDisk[] = [];
   const all = Array.from({ length: count }, (_, at) => at);
   const faults = all.map(() => new FileFaults(nodes.directory));
@@ -77,7 +78,7 @@ const prepare = async (t: TestContext, source: Source, count = 3) => {
   await lost.archive();
   const rebuild = ['--backup.auto.interval=1h', '--backup.auto.rebuild=true'];
   const settings = [
-    ...nodes.join(all),
+    ...bootstrapOptions(nodes),
     `--raft.electionMs=${steadyElectionMs}`,
     ...(source === 'rebuild'
       ? [`--backup.auto.store=${lost.storeFile}`, ...rebuild]
@@ -87,17 +88,16 @@ const prepare = async (t: TestContext, source: Source, count = 3) => {
   const start = (at: number, program?: string): RunningCommand => {
     // The wrapper slows down every file call.
     const wrapper = faulty.has(at) ? faultsOf(at).wrapper : [];
-    const options = { wrapper, ...(program && { program }) };
-    const node = nodes.run(at, count, settings, options);
+    const node = nodes.node(at).startWith({ wrapper, program }, ...settings);
     running[at] = node;
     return node;
   };
   const hang = (at: number, path: string, kind: 'sync' | 'read' = 'sync') => {
     faulty.add(at);
-    return faultsOf(at).hang({ path: join(nodes.data(at), path), kinds: [kind] });
+    return faultsOf(at).hang({ path: join(nodes.node(at).data, path), kinds: [kind] });
   };
   const mountDisk = (at: number): VolatileDisk => {
-    const disk = new VolatileDisk(nodes.data(at));
+    const disk = new VolatileDisk(nodes.node(at).data);
     disks.push(disk);
     return disk;
   };
@@ -115,7 +115,7 @@ const interrupt = async (site: Site, at: number, steps: readonly Step[], fault: 
     const paths = holds.flatMap((hold) => hold.matches()).map(({ path }) => path);
     const count = paths.reduce(
       (done, path) =>
-        done + Number(steps[done]?.[1].test(relative(site.nodes.data(at), path)) ?? 0),
+        done + Number(steps[done]?.[1].test(relative(site.nodes.node(at).data, path)) ?? 0),
       0,
     );
     return count === steps.length;
@@ -138,7 +138,7 @@ const interrupt = async (site: Site, at: number, steps: readonly Step[], fault: 
 /** Reads from a node until it has the data. Before that, it may only refuse or be down. */
 const readUntilServed = async ({ nodes }: Site, at: number, { signal }: TestContext) => {
   for (;;) {
-    const text = await nodes.request(at, birdsPath).catch(() => '"not_ready"');
+    const text = await nodes.responseText(at, birdsPath).catch(() => '"not_ready"');
     if (allBirds.test(text)) return;
     assert.match(text, /"not_ready"/);
     await sleep(250, undefined, { signal });
@@ -149,14 +149,14 @@ const readUntilServed = async ({ nodes }: Site, at: number, { signal }: TestCont
 const assertFinishes = async ({ nodes, running }: Site, some: readonly number[]) => {
   for (const at of some) {
     await running[at]?.waitForOutput(serving);
-    assert.match(await nodes.request(at, birdsPath), allBirds);
+    assert.match(await nodes.responseText(at, birdsPath), allBirds);
   }
   const write = JSON.stringify(["REPLACE INTO birds(rowid, name) VALUES(3, 'owl')"]);
-  assert.doesNotMatch(await nodes.request(some[0] ?? 0, '/db/execute', write), /"error"/);
+  assert.doesNotMatch(await nodes.responseText(some[0] ?? 0, '/db/execute', write), /"error"/);
   for (const at of some) {
     await eventually('the write is applied', async () =>
       /\[\[3\]\]/.test(
-        await nodes.request(at, '/db/query?level=none&q=SELECT+count(*)+FROM+birds'),
+        await nodes.responseText(at, '/db/query?level=none&q=SELECT+count(*)+FROM+birds'),
       ),
     );
   }
@@ -201,7 +201,7 @@ test(
       await eventually('a snapshot is created', async () => snapshot.matches().length > 0);
       const statusOf = (at: number, path: string, body?: string) =>
         eventually('the node responds', () =>
-          nodes.requestOnce(at, path, body).catch(() => undefined),
+          nodes.request(at, path, body === undefined ? {} : { body }).catch(() => undefined),
         );
       const responses = await Promise.all([
         statusOf(0, '/db/execute', '["DELETE FROM birds"]'),
@@ -216,7 +216,7 @@ test(
 
     await t.test('after: the next leader has the data, and sends it on', async () => {
       await Promise.all(all.map(site.kill));
-      for (const at of all) rmSync(nodes.data(at), { recursive: true, maxRetries: 50 });
+      for (const at of all) rmSync(nodes.node(at).data, { recursive: true, maxRetries: 50 });
       site.hang(2, 'incoming');
       for (const at of all) site.start(at);
       await running[1]?.waitForOutput(/snapshot installed/);

@@ -3,8 +3,10 @@ import assert from 'node:assert/strict';
 import { cpSync, lstatSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { bootstrapOptions, prepareBootstrap } from '#test/harness/bootstrap.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import type { RunningCommand } from '#test/harness/command.ts';
+import { serving } from '#test/harness/node.ts';
 import { type Status, untilArchived } from './stores.ts';
 
 interface StartOptions {
@@ -19,22 +21,22 @@ interface StartOptions {
 }
 
 export class SingleNode {
-  readonly #nodes: BootstrapNodes;
+  readonly #cluster: Cluster;
   #running: RunningCommand | undefined;
 
-  private constructor(nodes: BootstrapNodes) {
-    this.#nodes = nodes;
+  private constructor(cluster: Cluster) {
+    this.#cluster = cluster;
   }
 
   static async prepare(t: TestContext): Promise<SingleNode> {
-    const nodes = await BootstrapNodes.prepare(1);
-    const node = new SingleNode(nodes);
-    t.after(() => node.stop().then(() => nodes.remove()));
+    const cluster = await prepareBootstrap(1);
+    const node = new SingleNode(cluster);
+    t.after(() => cluster.remove());
     return node;
   }
 
   get directory(): string {
-    return this.#nodes.directoryOf(0);
+    return this.#cluster.node(0).directory;
   }
 
   async start(options: StartOptions): Promise<RunningCommand> {
@@ -43,12 +45,14 @@ export class SingleNode {
       storeFile === undefined
         ? []
         : ['--backup.auto.store', storeFile, `--backup.auto.interval=${interval}`];
-    const run = ['run', '--config', join(directory, 'node.yaml'), '--cluster.bootstrapExpect=1'];
-    this.#running = new RunningCommand(
-      [...run, ...this.#nodes.join([0]), ...backups, ...flags],
-      options,
-    );
-    await this.#running.waitForOutput(/"msg":"serving"/);
+    const run = [
+      'run',
+      '--config',
+      join(directory, 'node.yaml'),
+      ...bootstrapOptions(this.#cluster),
+    ];
+    this.#running = this.#cluster.command([...run, ...backups, ...flags], options);
+    await this.#running.waitForOutput(serving);
     return this.#running;
   }
 
@@ -58,20 +62,20 @@ export class SingleNode {
 
   /** Returns the directory of the copy. */
   copy(): string {
-    const path = join(this.#nodes.directory, 'copy');
+    const path = join(this.#cluster.directory, 'copy');
     const filter = (source: string) => !lstatSync(source).isSocket();
-    cpSync(this.#nodes.directoryOf(0), path, { recursive: true, filter });
+    cpSync(this.#cluster.node(0).directory, path, { recursive: true, filter });
     return path;
   }
 
   async execute(sql: string, path = '/db/execute'): Promise<string> {
-    const response = await this.#nodes.request(0, path, JSON.stringify([sql]));
+    const response = await this.#cluster.responseText(0, path, JSON.stringify([sql]));
     assert.doesNotMatch(response, /error/);
     return response;
   }
 
   async status(): Promise<Status> {
-    return JSON.parse(await this.#nodes.request(0, '/status'));
+    return JSON.parse(await this.#cluster.responseText(0, '/status'));
   }
 
   /** Returns the timeline. */

@@ -8,20 +8,16 @@ import { startConsul } from '#test/cluster/discovery/consul-agent.ts';
 import { DnsServer } from '#test/cluster/discovery/dns-server.ts';
 import { EtcdServer } from '#test/cluster/discovery/etcd-server.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import type { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
-import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { freePortBase } from '#test/harness/ports.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { assertNoCluster, assertOneCluster, prepareNodes, waitForRefusal } from './scenarios.ts';
 
 const allNodes = [0, 1, 2] as const;
 const dnsmasq = '/usr/sbin/dnsmasq';
 
 /** The flags for a discovery mode, with its settings in a private file. */
-const discoveryFlags = (
-  nodes: BootstrapNodes,
-  mode: string,
-  name: string,
-  config: object,
-): string[] => {
+const discoveryFlags = (nodes: Cluster, mode: string, name: string, config: object): string[] => {
   const file = join(nodes.directory, 'discovery.json');
   writeFileSync(file, JSON.stringify(config), { mode: 0o600 });
   const flags = ['--cluster.discovery.mode', mode, '--cluster.discovery.name', name];
@@ -30,16 +26,21 @@ const discoveryFlags = (
 
 /** Starts the nodes, the bootstrapping one last, and expects one writable cluster of three. */
 const assertDiscovered = async (
-  nodes: BootstrapNodes,
+  nodes: Cluster,
   flagsOf: (at: number) => readonly string[],
   hostOf: (at: number) => string = () => '127.0.0.1',
 ): Promise<void> => {
-  await assertOneCluster([2, 1, 0].map((at) => nodes.run(at, 3, flagsOf(at))));
-  await nodes.request(0, '/db/execute', '["CREATE TABLE t (a)","INSERT INTO t VALUES (7)"]');
-  const response = await nodes.request(2, '/db/query?level=linearizable&q=SELECT%20a%20FROM%20t');
+  await assertOneCluster(
+    [2, 1, 0].map((at) => nodes.node(at).start('--cluster.bootstrapExpect=3', ...flagsOf(at))),
+  );
+  await nodes.responseText(0, '/db/execute', '["CREATE TABLE t (a)","INSERT INTO t VALUES (7)"]');
+  const response = await nodes.responseText(
+    2,
+    '/db/query?level=linearizable&q=SELECT%20a%20FROM%20t',
+  );
   assert.match(response, /\[\[7\]\]/);
   await eventually('all addresses are recorded', async () => {
-    const text = await nodes.request(1, '/status');
+    const text = await nodes.responseText(1, '/status');
     return allNodes.every((at) => text.includes(`"addr":"${hostOf(at)}:`));
   });
 };
@@ -47,13 +48,15 @@ const assertDiscovered = async (
 /** Two more empty nodes use the same prefix, and must not form a second cluster. */
 const assertBootstrapRecorded = async (
   context: TestContext,
-  nodes: BootstrapNodes,
+  nodes: Cluster,
   flags: readonly string[],
 ): Promise<void> => {
   await nodes.stop();
   const others = await prepareNodes(context, 2);
   assert.match(
-    await waitForRefusal([0, 1].map((at) => others.run(at, 2, flags))),
+    await waitForRefusal(
+      [0, 1].map((at) => others.node(at).start('--cluster.bootstrapExpect=2', ...flags)),
+    ),
     /a cluster was already bootstrapped with other members: n1, n2, n3\n/,
   );
   assertNoCluster(others, [0, 1]);

@@ -3,35 +3,27 @@ import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
-import type { RunningCommand } from '#test/e2e/support/running-command.ts';
-
-export const serving = /"msg":"serving"/;
-
-/** The numbers from 0 up to, and without, `count`. */
-export const indexesBelow = (count: number): number[] => [...Array(count).keys()];
+import { prepareBootstrap } from '#test/harness/bootstrap.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import type { RunningCommand } from '#test/harness/command.ts';
+import { serving } from '#test/harness/node.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 /** Nodes that are stopped and removed when the test ends. */
-export const prepareNodes = async (
-  context: TestContext,
-  count: number,
-): Promise<BootstrapNodes> => {
-  const nodes = await BootstrapNodes.prepare(count);
+export const prepareNodes = async (context: TestContext, count: number): Promise<Cluster> => {
+  const nodes = await prepareBootstrap(count);
   context.after(() => nodes.remove());
   return nodes;
 };
 
 /** The member names that a node knows. */
-export const membersAt = async (nodes: BootstrapNodes, at: number): Promise<string> => {
-  const { store } = JSON.parse(await nodes.request(at, '/status')) as {
-    store: { nodes: { id: string; suffrage: string }[] };
-  };
+export const membersAt = async (nodes: Cluster, at: number): Promise<string> => {
+  const { store } = await nodes.status(at);
   return store.nodes.map(({ id, suffrage }) => `${id} ${suffrage.toLowerCase()}`).join(', ');
 };
 
-export const assertNoCluster = (nodes: BootstrapNodes, all: readonly number[]): void => {
-  for (const at of all) assert.ok(!existsSync(join(nodes.data(at), 'raft')), `n${at + 1}`);
+export const assertNoCluster = (nodes: Cluster, all: readonly number[]): void => {
+  for (const at of all) assert.ok(!existsSync(join(nodes.node(at).data, 'raft')), `n${at + 1}`);
 };
 
 /** Waits until a node refuses to bootstrap, and returns its output. */

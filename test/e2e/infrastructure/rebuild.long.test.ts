@@ -3,17 +3,16 @@
 import assert from 'node:assert/strict';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
-import type { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { bootstrapOptions, prepareBootstrap } from '#test/harness/bootstrap.ts';
+import type { RunningCommand } from '#test/harness/command.ts';
+import { serving } from '#test/harness/node.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { startEncryptedStore } from './encrypted-store.ts';
 import { requires } from './programs.ts';
 
-const serving = /"msg":"serving"/;
-
 test('a cluster rebuilds itself from S3', requires('age', 'weed'), async (t) => {
   const { store, storeFile, key } = await startEncryptedStore(t);
-  const nodes = await BootstrapNodes.prepare(4);
+  const nodes = await prepareBootstrap(4);
   t.after(() => nodes.remove());
   const settings = [
     ...['--backup.auto.store', storeFile, '--backup.auto.interval', '1h'],
@@ -22,22 +21,22 @@ test('a cluster rebuilds itself from S3', requires('age', 'weed'), async (t) => 
   const voters = [0, 1, 2];
   let running: RunningCommand[] = [];
   const startVoter = (at: number, all = voters) =>
-    nodes.run(at, all.length, [...nodes.join(all), ...settings]);
+    nodes.node(at).start(...bootstrapOptions(nodes, all), ...settings);
   const destroyAndStart = async (all = voters): Promise<void> => {
     await Promise.all(running.map((node) => node.stop('SIGKILL')));
-    for (const at of voters) rmSync(nodes.data(at), { recursive: true, maxRetries: 50 });
+    for (const at of voters) rmSync(nodes.node(at).data, { recursive: true, maxRetries: 50 });
     running = all.map((at) => startVoter(at, all));
   };
   const untilServing = (some = running) =>
     Promise.all(some.map((one) => one.waitForOutput(serving)));
   const rows = async (at: number): Promise<unknown> =>
-    JSON.parse(await nodes.request(at, '/db/query?level=none&q=SELECT+group_concat(a)+FROM+t'))
+    JSON.parse(await nodes.responseText(at, '/db/query?level=none&q=SELECT+group_concat(a)+FROM+t'))
       .results[0].values?.[0][0];
   const archive = async (at: number, sql: string): Promise<void> => {
-    const text = await nodes.request(at, '/db/execute?raft_index', JSON.stringify([sql]));
+    const text = await nodes.responseText(at, '/db/execute?raft_index', JSON.stringify([sql]));
     assert.doesNotMatch(text, /"error"/);
     await eventually('the write is archived', async () => {
-      const status = JSON.parse(await nodes.request(at, '/status'));
+      const status = JSON.parse(await nodes.responseText(at, '/status'));
       return status.archive.archived_index >= JSON.parse(text).raft_index;
     });
   };
@@ -75,13 +74,13 @@ test('a cluster rebuilds itself from S3', requires('age', 'weed'), async (t) => 
     await destroyAndStart([0]);
     await untilServing();
     assert.equal(await rows(0), '1,2,3');
-    assert.deepEqual(JSON.parse(await nodes.request(0, '/status')).alarms, []);
+    assert.deepEqual(JSON.parse(await nodes.responseText(0, '/status')).alarms, []);
   });
 
   await t.test('BAK-08: a second cluster with its settings costs it no object', async () => {
     const before = (await store.list()).map(({ name }) => name);
     const retention = ['--backup.auto.interval', '1s', '--backup.auto.keepFor', '1s'];
-    const copy = nodes.run(3, 1, [...nodes.join([3]), ...settings, ...retention]);
+    const copy = nodes.node(3).start(...bootstrapOptions(nodes, [3]), ...settings, ...retention);
     await untilServing([copy]);
     await archive(0, 'INSERT INTO t VALUES(4)');
     await archive(3, 'INSERT INTO t VALUES(5)');

@@ -2,12 +2,15 @@
 // 250 ms. STOCKADE_TEST_ROLLING adds seconds between restarts.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
-import { Agent, request } from 'node:https';
+import { Agent } from 'node:https';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { BootstrapNodes } from '#test/e2e/support/bootstrap-nodes.ts';
+import { messageOf } from '#base/errors.ts';
 import { ClientPace } from '#test/e2e/support/client-pace.ts';
-import { eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
+import { bootstrapOptions, prepareBootstrap } from '#test/harness/bootstrap.ts';
+import { type Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import { sendRequest } from '#test/harness/request.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const clientsCount = 4;
 const retryMs = 250;
@@ -35,9 +38,8 @@ class StallMonitor {
 
 /** A client that writes numbered rows until it is told to stop. */
 class Writer {
-  readonly #nodes: BootstrapNodes;
+  readonly #nodes: Cluster;
   readonly #agent: Agent;
-  readonly #auth: string;
   readonly #client: number;
   readonly #stallMonitor: StallMonitor;
   #at: number;
@@ -48,15 +50,13 @@ class Writer {
   /** Failures per write. Failures during a machine stall cannot be attributed to the restart. */
   readonly failuresPerWrite: number[] = [];
 
-  constructor(nodes: BootstrapNodes, client: number, stallMonitor: StallMonitor) {
+  constructor(nodes: Cluster, client: number, stallMonitor: StallMonitor) {
     this.#nodes = nodes;
     this.#stallMonitor = stallMonitor;
     this.#client = client;
     this.#at = client % 3;
-    const ca = readFileSync(join(nodes.directoryOf(0), 'certs', 'client-ca.crt'));
+    const ca = readFileSync(join(nodes.node(0).directory, 'certs', 'client-ca.crt'));
     this.#agent = new Agent({ ca, keepAlive: true });
-    const password = readFileSync(join(nodes.directory, 'admin.password'), 'utf8').trim();
-    this.#auth = `admin:${password}`;
   }
 
   stop(): void {
@@ -84,50 +84,33 @@ class Writer {
   }
 
   /** Sends an idempotent write. Resolves to the error, or to '' if acknowledged. */
-  #write(key: string): Promise<string> {
-    const at = this.#at;
-    return new Promise((resolve) => {
-      const outgoing = request(
-        {
-          host: '127.0.0.1',
-          port: this.#nodes.portBase + 10 * at,
-          agent: this.#agent,
-          path: '/db/execute',
-          method: 'POST',
-          auth: this.#auth,
-          timeout: 20_000,
-          headers: { 'content-type': 'application/json' },
-        },
-        (response) => {
-          let text = '';
-          response.on('data', (chunk: Buffer) => {
-            text += chunk.toString();
-          });
-          response.on('end', () => {
-            const good = response.statusCode === 200 && !text.includes('"error"');
-            resolve(good ? '' : `n${at + 1}: ${response.statusCode} ${text.slice(0, 120)}`);
-          });
-        },
-      );
-      outgoing.on('timeout', () => outgoing.destroy(new Error('no response in time')));
-      outgoing.on('error', (error) => resolve(`n${at + 1}: ${error.message}`));
-      outgoing.end(JSON.stringify([['INSERT OR IGNORE INTO t VALUES (?)', key]]));
-    });
+  async #write(key: string): Promise<string> {
+    const { name, port } = this.#nodes.node(this.#at);
+    const user = { name: 'admin', password: this.#nodes.password };
+    const body = JSON.stringify([['INSERT OR IGNORE INTO t VALUES (?)', key]]);
+    try {
+      const options = { user, body, timeoutMs: 20_000 };
+      const { status, text } = await sendRequest(this.#agent, port, '/db/execute', options);
+      const isDone = status === 200 && !text.includes('"error"');
+      return isDone ? '' : `${name}: ${status} ${text.slice(0, 120)}`;
+    } catch (error) {
+      return `${name}: ${messageOf(error)}`;
+    }
   }
 }
 
 const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
 test('during a rolling restart no write needs more than one retry, and none is lost or duplicated', async (context) => {
-  const nodes = await BootstrapNodes.prepare(3);
+  const nodes = await prepareBootstrap(3);
   context.after(() => nodes.remove());
   // Prevent spurious elections on a busy machine.
-  const args = [...nodes.join([0, 1, 2]), '--raft.electionMs', String(steadyElectionMs)];
+  const args = [...bootstrapOptions(nodes), '--raft.electionMs', String(steadyElectionMs)];
   // These clients have no load balancer.
   args.push('--node.stopNoticeMs', '0');
-  const runs = [0, 1, 2].map((at) => nodes.run(at, 3, args));
+  const runs = [0, 1, 2].map((at) => nodes.node(at).start(...args));
   for (const run of runs) await run.waitForOutput(/"msg":"serving"/);
-  await nodes.request(0, '/db/execute', '["CREATE TABLE t (a TEXT PRIMARY KEY)"]');
+  await nodes.responseText(0, '/db/execute', '["CREATE TABLE t (a TEXT PRIMARY KEY)"]');
   const stallMonitor = new StallMonitor();
   context.after(() => stallMonitor.stop());
   const writers = Array.from(
@@ -150,11 +133,11 @@ test('during a rolling restart no write needs more than one retry, and none is l
       await waitForWrites();
       assert.equal(await run.stop(), 0);
     });
-    const restarted = nodes.run(at, 3, args);
+    const restarted = nodes.node(at).start(...args);
     await restarted.waitForOutput(/"msg":"serving"/);
     // The next stop leaves a quorum only if this node has caught up.
     await eventually(`n${at + 1} is ready`, async () =>
-      (await nodes.request(at, '/readyz?sync')).includes('[+]sync ok'),
+      (await nodes.responseText(at, '/readyz?sync')).includes('[+]sync ok'),
     );
   }
   await pace.hurry(waitForWrites);
@@ -180,7 +163,7 @@ test('during a rolling restart no write needs more than one retry, and none is l
   );
   for (const node of [0, 1, 2]) {
     await eventually(`n${node + 1} has every acknowledged row`, async () => {
-      const reply = await nodes.request(
+      const reply = await nodes.responseText(
         node,
         '/db/query?level=none&q=SELECT%20count(*)%20FROM%20t',
       );

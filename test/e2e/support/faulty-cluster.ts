@@ -1,12 +1,14 @@
 // A cluster whose disks and links a test can slow down, hang or fail. Nothing restarts its nodes.
-import { dirname, join } from 'node:path';
+import { dirname } from 'node:path';
 import { requires, requiresThat } from '#test/e2e/infrastructure/programs.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import type { RunningCommand } from '#test/harness/command.ts';
+import { ClusterNode } from '#test/harness/node.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
-import { Cluster, eventually } from './cluster.ts';
 import { type FileFault, FileFaults } from './file-faults.ts';
 import type { PeerProxy } from './peer-proxy.ts';
 import { routeThroughProxy } from './proxied-cluster.ts';
-import { RunningCommand } from './running-command.ts';
 
 /** The options of tests that inject file faults. */
 export const needsFileFaults =
@@ -18,64 +20,43 @@ export const needsFileFaults =
 export const waitForMatch = (fault: FileFault): Promise<boolean> =>
   eventually('a call meets the fault', async () => fault.matches().length > 0);
 
-export class FaultyNode {
+export class FaultyNode extends ClusterNode {
   /** From 0, as `Cluster` and `PeerProxy` count. */
   readonly at: number;
-  /** Holds node.yaml, `certs` and `data`. */
-  readonly directory: string;
-  readonly data: string;
   readonly files: FileFaults;
   /** What `start` runs. A test may set that of another release. */
   program = stockadeProgram;
   /** If set, the node's clock is ahead by the milliseconds in this file. */
   clockShiftFile: string | undefined;
   readonly #cluster: Cluster;
-  #process: RunningCommand | undefined;
 
   constructor(cluster: Cluster, at: number) {
+    const { name, directory, port } = cluster.node(at);
+    super({ name, directory, port }, (args, options) => cluster.command(args, options));
     this.at = at;
-    this.directory = join(cluster.directory, `n${at + 1}`);
-    this.data = join(this.directory, 'data');
     this.files = new FileFaults(dirname(cluster.directory));
     this.#cluster = cluster;
   }
 
-  /** The latest run. Its `stderr` is the log. */
-  get process(): RunningCommand {
-    if (this.#process === undefined) throw new Error(`node ${this.at} was never started`);
-    return this.#process;
-  }
-
-  /** Runs the node with further options of `stockade run`. */
-  start(...options: readonly string[]): void {
-    const args = ['run', '--config', join(this.directory, 'node.yaml'), ...options];
-    const { program, clockShiftFile } = this;
-    this.#process = new RunningCommand(args, {
-      wrapper: this.files.wrapper,
-      program,
-      ...(clockShiftFile && {
-        preload: new URL('./shifted-clock.ts', import.meta.url),
-        environment: { CLOCK_SHIFT_FILE: clockShiftFile },
-      }),
-    });
-  }
-
-  async kill(): Promise<void> {
-    await this.#process?.stop('SIGKILL');
+  override start(...settings: readonly string[]): RunningCommand {
+    const { files, program, clockShiftFile } = this;
+    const clock = clockShiftFile && {
+      preload: new URL('./shifted-clock.ts', import.meta.url),
+      environment: { CLOCK_SHIFT_FILE: clockShiftFile },
+    };
+    return this.startWith({ wrapper: files.wrapper, program, ...clock }, ...settings);
   }
 
   async waitForReady(): Promise<void> {
-    await eventually(`node ${this.at} is ready`, async () => {
-      if (this.process.code !== undefined) throw new Error(`exited: ${this.process.stderr}`);
-      const response = await this.#cluster.request(this.at, '/readyz').catch(() => undefined);
-      return response?.status === 200;
+    await eventually(`node ${this.at} is ready`, () => {
+      this.requireNoExit();
+      return this.#cluster.isReady(this.at);
     });
   }
 
   /** The names of the alarms that are raised now. */
   async alarms(): Promise<readonly string[]> {
-    const { json } = await this.#cluster.request(this.at, '/status');
-    return (json as { alarms: { name: string }[] }).alarms.map(({ name }) => name);
+    return (await this.#cluster.status(this.at)).alarms.map(({ name }) => name);
   }
 
   async waitForAlarm(name: string, state: 'raised' | 'cleared' = 'raised'): Promise<void> {

@@ -2,15 +2,16 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { requiresCommit, requiresThat } from '#test/e2e/infrastructure/programs.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
 import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { canIdentifyPeers, PeerProxy } from '#test/e2e/support/peer-proxy.ts';
 import { processTreeOf, sendSignal } from '#test/e2e/support/process-tree.ts';
 import { routeThroughProxy } from '#test/e2e/support/proxied-cluster.ts';
+import { type Cluster, waitUntilReady } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { installWithPrisma } from '#test/orms/install.ts';
 import { createEntriesSql, selectEntriesSql, Traffic } from '#test/orms/traffic.ts';
 import { isFullSize } from '#test/support/full-size.ts';
-import { allNodes, Nodes } from './nodes.ts';
+import { allNodes, prepareNodes, runNodes, stopNode } from './nodes.ts';
 import { connect, optionsOf } from './support.ts';
 
 const needsProxy = requiresThat(canIdentifyPeers, 'the proxy needs Linux');
@@ -20,7 +21,7 @@ const needsRelease = needsProxy.skip ? needsProxy : requiresCommit(previousRelea
 const application = 3;
 
 interface Scene {
-  readonly nodes: Nodes;
+  readonly cluster: Cluster;
   /** Between the nodes. */
   readonly links: PeerProxy;
   /** Between the application and the nodes. */
@@ -30,11 +31,10 @@ interface Scene {
 
 const startScene = async (t: TestContext, program?: string): Promise<Scene> => {
   await installWithPrisma();
-  const nodes = await Nodes.prepare(t);
-  const { cluster } = nodes;
+  const cluster = await prepareNodes(t);
   const links = await routeThroughProxy(cluster);
   t.after(() => links.close());
-  await nodes.start(allNodes, program);
+  await runNodes(cluster, allNodes, program);
   await cluster.execute(0, [createEntriesSql]);
   const ports = allNodes.map((at) => cluster.portBase + 10 * at);
   const network = await PeerProxy.listen(ports, () => [0, 0, 0, traffic.pid]);
@@ -47,7 +47,7 @@ const startScene = async (t: TestContext, program?: string): Promise<Scene> => {
   t.after(() => traffic.kill());
   t.after(() => network.close());
   await waitForProgress(traffic);
-  return { nodes, links, network, traffic };
+  return { cluster, links, network, traffic };
 };
 
 const waitForProgress = (traffic: Traffic) =>
@@ -61,14 +61,11 @@ const isolate = (proxy: PeerProxy, at: number, others: readonly number[]): void 
 };
 
 /** Holds all responses until a write is stored that its caller does not know of, and drops them. */
-const cutResponses = async ({ nodes, network, traffic }: Scene): Promise<void> => {
+const cutResponses = async ({ cluster, network, traffic }: Scene): Promise<void> => {
   for (const at of allNodes) network.stall(at, application);
   let polls = 0;
   await eventually('a response to a write is held', async () => {
-    const [newest] = await nodes.cluster.query(
-      0,
-      'SELECT call FROM Entry ORDER BY id DESC LIMIT 1',
-    );
+    const [newest] = await cluster.query(0, 'SELECT call FROM Entry ORDER BY id DESC LIMIT 1');
     const isUnreported = !traffic.calls.some(({ call }) => call === newest?.[0]);
     // All loops may be waiting for something else, such as the writer or a handshake.
     return isUnreported || ++polls === 20;
@@ -79,13 +76,13 @@ const cutResponses = async ({ nodes, network, traffic }: Scene): Promise<void> =
 
 /** A fault lasts until the application has got past it, so that it cannot just be waited out. */
 const faults: Readonly<Record<string, (scene: Scene, leader: number) => Promise<unknown>>> = {
-  'the leader is killed': async ({ nodes, traffic }, leader) => {
-    await nodes.stop(leader, 'SIGKILL');
+  'the leader is killed': async ({ cluster, traffic }, leader) => {
+    await stopNode(cluster, leader, 'SIGKILL');
     await waitForProgress(traffic);
-    await nodes.start([leader]);
+    await runNodes(cluster, [leader]);
   },
-  'the leader is stopped': async ({ nodes, traffic }, leader) => {
-    const pids = processTreeOf(nodes.processOf(leader).pid);
+  'the leader is stopped': async ({ cluster, traffic }, leader) => {
+    const pids = processTreeOf(cluster.node(leader).pid);
     for (const pid of pids) sendSignal(pid, 'SIGSTOP');
     await waitForProgress(traffic).finally(() => {
       for (const pid of pids) sendSignal(pid, 'SIGCONT');
@@ -100,19 +97,19 @@ const faults: Readonly<Record<string, (scene: Scene, leader: number) => Promise<
     return waitForProgress(traffic);
   },
   'responses are cut off': cutResponses,
-  'each node is restarted': async ({ nodes }) => {
+  'each node is restarted': async ({ cluster }) => {
     for (const at of allNodes) {
-      await nodes.stop(at, 'SIGTERM');
-      await nodes.start([at]);
+      await stopNode(cluster, at, 'SIGTERM');
+      await runNodes(cluster, [at]);
     }
   },
 };
 
 /** Stops the traffic, and compares what it was told with each replica. */
-const assertTruthful = async ({ nodes, traffic }: Scene): Promise<void> => {
+const assertTruthful = async ({ cluster, traffic }: Scene): Promise<void> => {
   await traffic.stop();
   for (const at of allNodes)
-    assert.deepEqual(traffic.faultsIn(await nodes.cluster.queryReplica(at, selectEntriesSql)), []);
+    assert.deepEqual(traffic.faultsIn(await cluster.queryReplica(at, selectEntriesSql)), []);
 };
 
 /** The failures other than those of a transaction that can be run again. */
@@ -124,14 +121,14 @@ const unexpectedOf = (calls: Traffic['calls']): Traffic['calls'] =>
 
 test('only open transactions fail, and each write happens once', needsProxy, async (t) => {
   const scene = await startScene(t);
-  const { nodes, links, network, traffic } = scene;
+  const { cluster, links, network, traffic } = scene;
   for (let round = 0; round < (isFullSize ? 5 : 1); round++) {
     for (const [name, inject] of Object.entries(faults)) {
       const { length } = traffic.calls;
-      await inject(scene, (await nodes.cluster.waitForLeader()).at);
+      await inject(scene, (await cluster.waitForLeader()).at);
       links.heal();
       network.heal();
-      await nodes.waitUntilReady(allNodes);
+      await waitUntilReady(cluster, ...allNodes);
       await waitForProgress(traffic);
       const longestMs = Math.max(...traffic.calls.slice(length).map(({ ms }) => ms));
       t.diagnostic(`${name}: the longest call took ${longestMs} ms`);
@@ -143,9 +140,8 @@ test('only open transactions fail, and each write happens once', needsProxy, asy
 });
 
 test('at the full rate of writes, each gets its 600 bytes through a failover', async (t) => {
-  const nodes = await Nodes.prepare(t);
-  const { cluster } = nodes;
-  await nodes.start(allNodes);
+  const cluster = await prepareNodes(t);
+  await runNodes(cluster, allNodes);
   const loops = 64;
   const db = connect({ ...optionsOf(cluster), concurrency: loops });
   await db.execute('CREATE TABLE t (id INTEGER PRIMARY KEY, call INT, drawn TEXT)');
@@ -167,7 +163,7 @@ test('at the full rate of writes, each gets its 600 bytes through a failover', a
   for (let goal = 500; goal <= (isFullSize ? 60_000 : 500); goal += 500)
     await Promise.race([writing, eventually('writes succeed', async () => results.length > goal)]);
   const { at: leader } = await cluster.waitForLeader();
-  await nodes.stop(leader, 'SIGKILL');
+  await stopNode(cluster, leader, 'SIGKILL');
   callsMax = calls + 200;
   await writing;
 
@@ -179,7 +175,7 @@ test('at the full rate of writes, each gets its 600 bytes through a failover', a
 
 test('in a rolling upgrade nothing is doubled or misreported', needsRelease, async (t) => {
   const scene = await startScene(t, programOfCommit(previousRelease));
-  const { nodes, traffic } = scene;
+  const { cluster, traffic } = scene;
   const loseResponses = async (): Promise<void> => {
     await cutResponses(scene);
     await waitForProgress(traffic);
@@ -187,10 +183,10 @@ test('in a rolling upgrade nothing is doubled or misreported', needsRelease, asy
   await loseResponses();
   // The first two lead once they are new, and then hand over to an old node, which stops as leader.
   for (const at of allNodes) {
-    await nodes.stop(at, 'SIGTERM');
-    await nodes.start([at]);
+    await stopNode(cluster, at, 'SIGTERM');
+    await runNodes(cluster, [at]);
     for (const leader of at < 2 ? [at, at + 1] : []) {
-      await nodes.cluster.transferTo(leader);
+      await cluster.transferTo(leader);
       await loseResponses();
     }
   }

@@ -4,9 +4,10 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { test } from 'node:test';
-import { allNodes, Nodes } from '#test/clients/javascript/nodes.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { allNodes, prepareNodes, runNodes, stopNode } from '#test/clients/javascript/nodes.ts';
 import { processTreeOf, sendSignal } from '#test/e2e/support/process-tree.ts';
+import { waitUntilReady } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 import { installPython, needsPython, python, sources, variablesOf } from './python.ts';
 
@@ -18,9 +19,8 @@ const differencesSql = `SELECT id FROM account WHERE balance <>
 
 test('no transfer is lost or doubled, and each error is true', needsPython, async (t) => {
   await installPython();
-  const nodes = await Nodes.prepare(t);
-  const { cluster } = nodes;
-  await nodes.start(allNodes);
+  const cluster = await prepareNodes(t);
+  await runNodes(cluster, allNodes);
   const application = spawn(python, ['tests/transfers.py'], {
     cwd: sources,
     env: variablesOf(cluster),
@@ -44,15 +44,15 @@ test('no transfer is lost or doubled, and each error is true', needsPython, asyn
   await waitForProgress();
   for (let round = 0; round < (isFullSize ? 10 : 1); round++) {
     const { at: killed } = await cluster.waitForLeader();
-    await nodes.stop(killed, 'SIGKILL');
+    await stopNode(cluster, killed, 'SIGKILL');
     await waitForProgress();
-    await nodes.start([killed]);
-    const pids = processTreeOf(nodes.processOf((await cluster.waitForLeader()).at).pid);
+    await runNodes(cluster, [killed]);
+    const pids = processTreeOf(cluster.node((await cluster.waitForLeader()).at).pid);
     for (const pid of pids) sendSignal(pid, 'SIGSTOP');
     await waitForProgress().finally(() => {
       for (const pid of pids) sendSignal(pid, 'SIGCONT');
     });
-    await nodes.waitUntilReady(allNodes);
+    await waitUntilReady(cluster, ...allNodes);
   }
   application.stdin.end();
   assert.deepEqual(await exited, [0, null]);

@@ -7,9 +7,9 @@ import { text as textOf } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
-import { eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
-import { prepareManualCluster, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
-import { sendRequest } from '#test/e2e/support/request.ts';
+import { Cluster, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
+import { sendRequest } from '#test/harness/request.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const settings = `node.drainMs: 600000
 node.stopNoticeMs: 0
@@ -21,12 +21,13 @@ const endless = `INSERT INTO t WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELEC
   SELECT count(*) FROM c`;
 
 test('planned changes of leader', async (t) => {
-  const { cluster, nodeAt, restart, stop, makeLeader } = await prepareManualCluster(t, settings);
+  const cluster = await Cluster.withoutNodes(3, settings);
+  t.after(() => cluster.remove());
   for (const [at, blockMs] of [120_000, 120_000, 300].entries()) {
-    appendFileSync(nodeAt(at).config, `db.transactionBlockMs: ${blockMs}\n`);
-    await restart(at);
+    appendFileSync(cluster.node(at).config, `db.transactionBlockMs: ${blockMs}\n`);
+    cluster.node(at).start();
   }
-  for (const at of [0, 1, 2]) await waitUntilReady(cluster, at);
+  await waitUntilReady(cluster, 0, 1, 2);
   await cluster.execute(0, ['CREATE TABLE t (a)']);
   const send = (at: number, path: string, sql?: string) =>
     cluster.request(at, path, { method: 'POST', ...(sql && { body: JSON.stringify([sql]) }) });
@@ -49,11 +50,11 @@ test('planned changes of leader', async (t) => {
 
   await t.test('a transaction that is idle or runs endless SQL ends at the limit', async () => {
     for (const sql of ['INSERT INTO t VALUES (0)', endless]) {
-      await makeLeader(2);
+      await cluster.node(2).makeLeader();
       const transaction = await begin(2);
       const step = send(2, transaction, sql);
       await (sql === endless ? waitForRequests(2, 1) : step);
-      await withLocalNode(nodeAt(0).data, (node) => node.transfer('n1'));
+      await withLocalNode(cluster.node(0).data, (node) => node.transfer('n1'));
       await step;
       assert.match((await send(0, `${transaction}/commit`)).text, /transaction_ended/);
     }
@@ -80,7 +81,7 @@ test('planned changes of leader', async (t) => {
     'a stopping leader is not ready, and lets both kinds of transaction end',
     async () => {
       const [transaction, snapshot] = [await begin(0), await begin(0, '/read-only')];
-      const stopped = stop(1, 'SIGTERM');
+      const stopped = cluster.node(1).stop('SIGTERM');
       await eventually('it is not ready', async () => (await readiness()) === 503);
       await succeed(1, transaction, 'INSERT INTO t VALUES (3)');
       await succeed(2, `${transaction}/commit`);
@@ -93,13 +94,13 @@ test('planned changes of leader', async (t) => {
   );
 
   await t.test('a node that is elected during its notice waits for the transaction', async () => {
-    const { config } = nodeAt(1);
+    const { config } = cluster.node(1);
     writeFileSync(config, readFileSync(config, 'utf8').replace('NoticeMs: 0', 'NoticeMs: 1000'));
-    await restart(1);
+    await cluster.node(1).restart();
     // This leaves an idle connection, so the drain lasts until `disconnect`.
     await waitUntilReady(cluster, 1);
-    const stopped = stop(1, 'SIGTERM');
-    await withLocalNode(nodeAt(0).data, (node) => node.transfer('n2'));
+    const stopped = cluster.node(1).stop('SIGTERM');
+    await withLocalNode(cluster.node(0).data, (node) => node.transfer('n2'));
     const transaction = await begin(0);
     cluster.disconnect();
     await eventually('its port is closed', async () => (await readiness()) === undefined);
@@ -110,38 +111,38 @@ test('planned changes of leader', async (t) => {
   });
 
   await t.test('a stopping leader whose transfer fails tries again before it drains', async () => {
-    await restart(1);
+    await cluster.node(1).restart();
     await waitUntilReady(cluster, 1);
-    await makeLeader(1);
+    await cluster.node(1).makeLeader();
     // The transaction delays the transfer until its target is gone. The snapshot holds the drain.
     const [transaction, snapshot] = [await begin(0), await begin(0, '/read-only')];
     assert.equal((await cluster.request(1, '/leader', { body: '{"id":"n3"}' })).status, 200);
-    const stopped = stop(1, 'SIGTERM');
+    const stopped = cluster.node(1).stop('SIGTERM');
     await eventually('it is not ready', async () => (await readiness()) === 503);
-    await stop(2, 'SIGKILL');
+    await cluster.node(2).stop('SIGKILL');
     await succeed(0, `${transaction}/commit`);
     await eventually('its port is closed', async () => (await readiness()) === undefined);
     await eventually('the remaining voter leads', async () => (await cluster.leader(0)) === 0);
     await succeed(0, `${snapshot}/commit`);
     cluster.disconnect();
     await stopped;
-    await restart(2);
+    await cluster.node(2).restart();
     await waitUntilReady(cluster, 2);
   });
 
   await t.test('a request that begins late in the drain has the whole time too', async () => {
-    const { config, url } = nodeAt(1);
+    const { config, url } = cluster.node(1);
     writeFileSync(
       config,
       readFileSync(config, 'utf8').replace('drainMs: 600000', 'drainMs: 10000'),
     );
-    await restart(1);
+    await cluster.node(1).restart();
     await waitUntilReady(cluster, 1);
     const agent = new Agent({ ca: readFileSync(cluster.file.ca), keepAlive: true });
     const port = Number(new URL(url).port);
     const user = { name: 'admin', password: cluster.password };
     await Promise.all([1, 2].map(() => sendRequest(agent, port, '/status', { user })));
-    const stopped = stop(1, 'SIGTERM');
+    const stopped = cluster.node(1).stop('SIGTERM');
     await eventually('its port is closed', async () => (await readiness()) === undefined);
 
     // The pauses are the subject: the request lasts from 4 s to 12 s of a drain of 10 s.
@@ -166,9 +167,9 @@ test('planned changes of leader', async (t) => {
   await t.test(
     'Ctrl-C does not wait for idle connections, nor SIGTERM without clients',
     async () => {
-      await stop(0, 'SIGINT');
+      await cluster.node(0).stop('SIGINT');
       cluster.disconnect();
-      await stop(2, 'SIGTERM');
+      await cluster.node(2).stop('SIGTERM');
     },
   );
 });

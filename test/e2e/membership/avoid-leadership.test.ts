@@ -2,16 +2,17 @@
 import assert from 'node:assert/strict';
 import { appendFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { eventually } from '#test/e2e/support/cluster.ts';
-import { prepareManualCluster, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
+import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 test('a voter that avoids the leadership gives it away, and raises no alarm', async (t) => {
-  const { cluster, nodeAt, restart, makeLeader } = await prepareManualCluster(t);
-  appendFileSync(nodeAt(2).config, 'node.avoidLeadership: true\n');
-  for (const at of [0, 1, 2]) await restart(at);
-  for (const at of [0, 1, 2]) await waitUntilReady(cluster, at);
+  const cluster = await Cluster.withoutNodes(3);
+  t.after(() => cluster.remove());
+  appendFileSync(cluster.node(2).config, 'node.avoidLeadership: true\n');
+  for (const at of [0, 1, 2]) cluster.node(at).start();
+  await waitUntilReady(cluster, 0, 1, 2);
 
-  await makeLeader(2);
+  await cluster.node(2).makeLeader();
   await eventually('another voter leads', async () => ((await cluster.leader()) ?? 2) !== 2);
   await waitUntilReady(cluster, 2);
   await eventually('the node has no alarm', async () => {

@@ -6,10 +6,12 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { ClientPace } from '#test/e2e/support/client-pace.ts';
-import { type Cluster, eventually, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
-import { prepareManualCluster, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { programWithEngine } from '#test/e2e/support/other-engine.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
+import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { retryUntilReady } from '#test/harness/retry.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 
 const everyNode = [0, 1, 2];
@@ -61,7 +63,8 @@ class Clients {
 }
 
 test('an upgrade between SQLite versions', async (t) => {
-  const { cluster, nodeAt, stop, restart, makeLeader } = await prepareManualCluster(t);
+  const cluster = await Cluster.withoutNodes(3);
+  t.after(() => cluster.remove());
   const { admin } = cluster.file;
   const scratch = join(cluster.directory, '..');
   const older = programWithEngine(join(scratch, 'older'), { concat_ws: 'concat_xx' });
@@ -80,7 +83,11 @@ test('an upgrade between SQLite versions', async (t) => {
     return (await cluster.queryReplica(at, sql)).flat();
   };
 
-  await Promise.all([restart(0, newer), restart(1, older), restart(2, older)]);
+  await Promise.all([
+    cluster.node(0).restart(newer),
+    cluster.node(1).restart(older),
+    cluster.node(2).restart(older),
+  ]);
   for (const at of everyNode) await waitUntilReady(cluster, at);
 
   await t.test('a loaded file that the older followers refuse reaches them anyway', async () => {
@@ -88,7 +95,7 @@ test('an upgrade between SQLite versions', async (t) => {
     const file = new DatabaseSync(path);
     file.exec("CREATE TABLE t (id TEXT); INSERT INTO t VALUES ('loaded')");
     file.close();
-    await makeLeader(0);
+    await cluster.node(0).makeLeader();
     // Stockade's own check of the file uses concat_ws().
     const headers = { 'content-type': 'application/octet-stream' };
     const body = readFileSync(path);
@@ -98,28 +105,28 @@ test('an upgrade between SQLite versions', async (t) => {
   });
 
   await t.test('a row that only the leader can compute reaches the older followers', async () => {
-    await makeLeader(0);
+    await cluster.node(0).makeLeader();
     await cluster.execute(0, ["INSERT INTO t VALUES (concat_ws('-', 'a', 'b'))"]);
     for (const at of everyNode) {
       assert.deepEqual(await rowsOn(at, 'SELECT * FROM t'), ['loaded', 'a-b']);
     }
   });
 
-  await makeLeader(1);
+  await cluster.node(1).makeLeader();
   const clients = new Clients(cluster);
   t.after(() => clients.stop());
 
   await t.test('an older leader reports the function as unknown, and is killed', async () => {
     for (let count = 0; count < 10; count++) await clients.next(/no such function/);
-    await stop(1, 'SIGKILL');
+    await cluster.node(1).stop('SIGKILL');
     assert.doesNotMatch((await cluster.request(0, '/status')).text, /apply_blocked/);
-    await restart(1, older);
+    await cluster.node(1).restart(older);
   });
 
   await t.test('the only newer node leads and is killed: the others serve nothing', async () => {
-    await makeLeader(0);
+    await cluster.node(0).makeLeader();
     for (let count = 0; count < 50; count++) await clients.next(/"rows_affected":1/);
-    await stop(0, 'SIGKILL');
+    await cluster.node(0).stop('SIGKILL');
     await eventually('a survivor leads', async () => ((await cluster.leader(1)) ?? 0) > 0);
     for (const at of [1, 2]) {
       const alarm = await waitUntilBlocked(at);
@@ -140,7 +147,7 @@ test('an upgrade between SQLite versions', async (t) => {
       '--reason',
       'stolen',
       '--data',
-      nodeAt(1).data,
+      cluster.node(1).data,
     ]);
     assert.equal(denied.code, 0, denied.stderr);
     await eventually('the other node has it', async () =>
@@ -150,13 +157,13 @@ test('an upgrade between SQLite versions', async (t) => {
   });
 
   await t.test('the way out: one survivor is upgraded, and takes over', async () => {
-    await restart(1, newer);
+    await cluster.node(1).restart(newer);
     await clients.next(/"rows_affected":1/);
     assert.equal(await cluster.leader(1), 1);
   });
 
   await t.test('after the upgrade, every node has what the clients were told', async () => {
-    await Promise.all([restart(0, newer), restart(2, newer)]);
+    await Promise.all([cluster.node(0).restart(newer), cluster.node(2).restart(newer)]);
     await clients.next(/"rows_affected":1/);
     await clients.stop();
     t.diagnostic(`${clients.acknowledged.length} acknowledged, ${clients.failed.length} failed`);
@@ -172,9 +179,9 @@ test('an upgrade between SQLite versions', async (t) => {
   // The third node stays down until the last step, and misses the write.
   const quorum = [0, 1];
   const restartQuorum = async (program: string, whileStopped?: (db: string) => void) => {
-    await Promise.all(everyNode.map((at) => stop(at)));
-    for (const at of quorum) whileStopped?.(join(nodeAt(at).data, 'db'));
-    for (const at of quorum) await restart(at, program);
+    await Promise.all(everyNode.map((at) => cluster.node(at).stop()));
+    for (const at of quorum) whileStopped?.(join(cluster.node(at).data, 'db'));
+    for (const at of quorum) await cluster.node(at).restart(program);
   };
   const assertKeepsValue = async (at: number): Promise<void> =>
     assert.deepEqual(await rowsOn(at, 'SELECT x, sqrt(6.25) FROM root'), [2.5, 7]);
@@ -203,7 +210,7 @@ test('an upgrade between SQLite versions', async (t) => {
   await t.test(
     'across other floats, a node that missed a write does not recompute it',
     async () => {
-      await restart(2, otherFloats);
+      await cluster.node(2).restart(otherFloats);
       await assertKeepsValue(2);
     },
   );

@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { ClientPace } from '#test/e2e/support/client-pace.ts';
-import { type Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
-import { prepareManualCluster, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { programWithOlderSqlite } from '#test/e2e/support/other-engine.ts';
+import { Cluster, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 
 const everyNode = [0, 1, 2];
@@ -85,12 +85,12 @@ class Clients {
 
 test('stored values survive an upgrade of SQLite', async (t) => {
   const programs = { older: programWithOlderSqlite(temporaryDirectory(t)), newer: stockadeProgram };
-  const nodes = await prepareManualCluster(t, `raft: { electionMs: ${steadyElectionMs} }\n`);
-  const { cluster, stop, makeLeader } = nodes;
+  const cluster = await Cluster.withoutNodes(3, `raft: { electionMs: ${steadyElectionMs} }\n`);
+  t.after(() => cluster.remove());
   const clients = new Clients(cluster);
   t.after(() => clients.stop());
 
-  const restart = (at: number, build: Build) => nodes.restart(at, programs[build]);
+  const restart = (at: number, build: Build) => cluster.node(at).restart(programs[build]);
   const get = (at: number, path: string) => cluster.request(at, path).catch(() => undefined);
   const write = (at: number) => eventually('a write succeeds', () => clients.write(at));
   /** The acknowledged writes for which this node has another value, if it has them all. */
@@ -107,7 +107,7 @@ test('stored values survive an upgrade of SQLite', async (t) => {
     // A node that is blocked by the writes of another build would give up the leadership again.
     await clients.stop();
     await eventually(`node ${at} has all rows`, () => wrongIdsOn(at));
-    await makeLeader(at);
+    await cluster.node(at).makeLeader();
     clients.start();
   };
   const assertValuesSurvive = async (): Promise<void> => {
@@ -128,7 +128,7 @@ test('stored values survive an upgrade of SQLite', async (t) => {
   await t.test(
     'the only newer node leads, and the older majority does not outvote it',
     async () => {
-      await makeLeader(0);
+      await cluster.node(0).makeLeader();
       clients.start();
       await clients.waitForWrites('newer', keepLeader(0));
       await clients.stop();
@@ -137,10 +137,10 @@ test('stored values survive an upgrade of SQLite', async (t) => {
   );
 
   await t.test('an older node leads, and is killed under load', async () => {
-    await makeLeader(1);
+    await cluster.node(1).makeLeader();
     clients.start();
     await clients.waitForWrites('older', keepLeader(1));
-    await stop(1, 'SIGKILL');
+    await cluster.node(1).stop('SIGKILL');
     // The other older node has the entries at which the newer one has stopped.
     await write(2);
     await restart(1, 'older');
@@ -152,9 +152,9 @@ test('stored values survive an upgrade of SQLite', async (t) => {
   await t.test('a follower that is upgraded while it is behind is repaired unasked', async () => {
     await restart(0, 'older');
     await waitUntilReady(cluster, 0);
-    await makeLeader(0);
+    await cluster.node(0).makeLeader();
     clients.start();
-    await stop(2);
+    await cluster.node(2).stop();
     await clients.waitForWrites('older', keepLeader(0));
     await restart(2, 'newer');
     await clients.waitForWrites('older', keepLeader(0));
@@ -166,17 +166,17 @@ test('stored values survive an upgrade of SQLite', async (t) => {
   await t.test('unverified nodes raise an alarm, and never outvote a verified one', async () => {
     await restart(2, 'older');
     await waitUntilReady(cluster, 2);
-    await makeLeader(0);
+    await cluster.node(0).makeLeader();
     await write(0);
     for (const at of everyNode) await eventually('it has every write', () => wrongIdsOn(at));
-    await stop(2);
+    await cluster.node(2).stop();
     // Node 1 has the next write in its log, but loses its effect, as after a power failure.
-    await stop(1);
-    const database = join(nodes.nodeAt(1).data, 'db');
+    await cluster.node(1).stop();
+    const database = join(cluster.node(1).data, 'db');
     cpSync(database, `${database}.before`, { recursive: true });
     await restart(1, 'older');
     await write(0);
-    await Promise.all([stop(0), stop(1)]);
+    await Promise.all([cluster.node(0).stop(), cluster.node(1).stop()]);
     rmSync(database, { recursive: true });
     renameSync(`${database}.before`, database);
     chmodSync(database, 0o700);

@@ -10,12 +10,12 @@ import { flipBit } from '#test/db/flip-bit.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { type Status, untilArchived } from '#test/e2e/backup/stores.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
-import { stockade } from '#test/harness/command.ts';
-import { prepareEmptyCluster, runFirst, startAdmit, runVoter } from '#test/harness/join.ts';
-import { eventually } from '#test/harness/wait.ts';
 import { previousRelease, programOfCommit, refusedRelease } from '#test/e2e/support/old-release.ts';
 import { compactLog } from '#test/e2e/support/writes.ts';
+import { Cluster, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { prepareEmptyCluster, runFirst, runVoter, startAdmit } from '#test/harness/join.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 process.umask(0o077);
 
@@ -30,18 +30,19 @@ const steady = `raft:\n  electionMs: ${steadyElectionMs}\n`;
 
 /** Three nodes, of which the first leads. */
 const openCluster = async (t: Pick<TestContext, 'after'>, settings: string, program?: string) => {
-  const manual = await prepareManualCluster(t, settings);
-  const { cluster, nodeAt } = manual;
-  const databaseOf = (at: number) => currentDatabaseFiles(nodeAt(at).data, systemFiles).database;
+  const cluster = await Cluster.withoutNodes(3, settings);
+  t.after(() => cluster.remove());
+  const databaseOf = (at: number) =>
+    currentDatabaseFiles(cluster.node(at).data, systemFiles).database;
   const start = async (at: number, version = program): Promise<void> => {
-    await manual.restart(at, version);
+    await cluster.node(at).restart(version);
     await waitUntilReady(cluster, at);
   };
   /** Also lifts the hourly limit of repairs. */
   const stop = async (at: number): Promise<void> => {
     cluster.disconnect();
-    await manual.stop(at);
-    const path = join(nodeAt(at).data, 'consistency.json');
+    await cluster.node(at).stop();
+    const path = join(cluster.node(at).data, 'consistency.json');
     if (!existsSync(path)) return;
     const state = JSON.parse(readFileSync(path, 'utf8')) as object;
     writeFileSync(path, JSON.stringify({ ...state, repairedMs: 0 }));
@@ -57,9 +58,9 @@ const openCluster = async (t: Pick<TestContext, 'after'>, settings: string, prog
         : undefined;
     });
   await Promise.all(all.map((at) => start(at)));
-  await manual.makeLeader(0);
+  await cluster.node(0).makeLeader();
   return {
-    ...manual,
+    cluster,
     databaseOf,
     start,
     stop,
@@ -79,7 +80,7 @@ const openCluster = async (t: Pick<TestContext, 'after'>, settings: string, prog
       if (part === 'table') flipBit(databaseOf(at), name, 'the value');
       else flipBit(databaseOf(at), `${name}_index`, 'the key');
       await start(at);
-      await manual.makeLeader(0);
+      await cluster.node(0).makeLeader();
     },
     /** From the first node to the third. */
     sendSnapshot: async (): Promise<void> => {
@@ -127,7 +128,7 @@ describe('CONSISTENCY: a flipped bit', () => {
       return { path, isRight: value === 'the value', stderr };
     };
 
-    await nodes.makeLeader(0);
+    await cluster.node(0).makeLeader();
     await nodes.damage(victim, name, part);
     const wrong = victim === 0 && sequel === 'snapshot' ? [0, 2] : [victim];
     const index = (await statusOf(0)).store.raft.applied_index;
@@ -163,7 +164,7 @@ describe('CONSISTENCY: a flipped bit', () => {
         // The correct node learns of the snapshot from the others, although all have restarted.
         await Promise.all(all.map(nodes.stop));
         await Promise.all(all.map((at) => nodes.start(at)));
-        await nodes.makeLeader(1);
+        await cluster.node(1).makeLeader();
         assert.equal((await checked('POST')).result, 'no_majority');
       }
       // The steps of the guide.
@@ -213,9 +214,9 @@ test(
     await nodes.sendSnapshot();
     const rightFile = nodes.databaseOf(1);
     for (const at of [1, 0, 2]) {
-      await nodes.restart(at);
+      await nodes.cluster.node(at).restart();
       await waitUntilReady(nodes.cluster, at);
-      await nodes.makeLeader(1);
+      await nodes.cluster.node(1).makeLeader();
       assert.equal((await nodes.checked(at === 2 ? 'GET' : 'POST')).result, 'no_majority');
     }
     assert.equal(nodes.databaseOf(1), rightFile);

@@ -4,14 +4,14 @@ import { once } from 'node:events';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { get } from 'node:https';
 import { join } from 'node:path';
-import { buffer, text } from 'node:stream/consumers';
+import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { compileSample, needsCompiler } from '#test/db/extensions/support.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
-import { eventually, retryUntilReady, steadyElectionMs } from '#test/e2e/support/cluster.ts';
-import { prepareManualCluster, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
-import { startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
+import { Cluster, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
+import { retryUntilReady } from '#test/harness/retry.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 
 const everyNode = [0, 1, 2];
@@ -35,14 +35,14 @@ const searches = [
 ];
 
 test('vectors and extensions in a cluster', async (t) => {
-  const nodes = await prepareManualCluster(t, `raft: { electionMs: ${steadyElectionMs} }\n`);
-  const { cluster, nodeAt, pidOf, stop, makeLeader } = nodes;
-  const configOf = (at: number): string => nodeAt(at).config;
+  const cluster = await Cluster.withoutNodes(3, `raft: { electionMs: ${steadyElectionMs} }\n`);
+  t.after(() => cluster.remove());
+  const configOf = (at: number): string => cluster.node(at).config;
   const statusOf = async (at: number): Promise<string> =>
     (await cluster.request(at, '/status').catch(() => undefined))?.text ?? '';
   const restart = async (at: number, signal: NodeJS.Signals): Promise<void> => {
-    await stop(at, signal);
-    await nodes.restart(at);
+    await cluster.node(at).stop(signal);
+    cluster.node(at).start();
     await waitUntilReady(cluster, at);
   };
   const send = (at: number, ...statements: readonly unknown[]) =>
@@ -82,7 +82,7 @@ test('vectors and extensions in a cluster', async (t) => {
     const expected = await neighboursOn(0);
     assert.ok(expected.every(({ length }) => length > 1));
     const options = { ca: readFileSync(cluster.file.ca), auth: `admin:${cluster.password}` };
-    const [response] = await once(get(`${nodeAt(0).url}/db/backup`, options), 'response');
+    const [response] = await once(get(`${cluster.node(0).url}/db/backup`, options), 'response');
     const body = await buffer(response);
     await cluster.execute(0, ['DELETE FROM doc', 'DROP TABLE near']);
     const headers = { 'content-type': 'application/octet-stream' };
@@ -100,7 +100,7 @@ test('vectors and extensions in a cluster', async (t) => {
 
   await t.test('an extension is added node by node, and the others get snapshots', async () => {
     await addExtension(0);
-    await makeLeader(0);
+    await cluster.node(0).makeLeader();
     await cluster.execute(0, ['CREATE TABLE t(a)', 'INSERT INTO t VALUES (twice(21))']);
     for (const at of [1, 2]) {
       await eventually(`node ${at} has the row`, async () => {
@@ -116,10 +116,10 @@ test('vectors and extensions in a cluster', async (t) => {
       assert.deepEqual(await rowsOn(at, 'SELECT twice(a) FROM t'), [[84]]);
   });
 
-  const crashOn = (at: number) => `INSERT INTO t VALUES (crash_below(${pidOf(at)}))`;
+  const crashOn = (at: number) => `INSERT INTO t VALUES (crash_below(${cluster.node(at).pid}))`;
 
   await t.test('a crash on the leader costs its request', async () => {
-    await makeLeader(0);
+    await cluster.node(0).makeLeader();
     const response = await send(0, crashOn(0));
     assert.match(response.text, /"applied":"no"/);
     await cluster.execute(0, ['INSERT INTO t VALUES (2)']);
@@ -129,7 +129,7 @@ test('vectors and extensions in a cluster', async (t) => {
   await t.test(
     'a follower that crashes on an entry raises an alarm and takes a snapshot',
     async () => {
-      await makeLeader(0);
+      await cluster.node(0).makeLeader();
       await cluster.execute(0, [crashOn(1)]);
       await eventually('the alarm is raised', async () =>
         /"apply_stalled"/.test(await statusOf(1)),
@@ -142,16 +142,8 @@ test('vectors and extensions in a cluster', async (t) => {
   );
 
   await t.test('an altered file, or a name that it lacks, stops the start', async () => {
-    await stop(2);
-    const failedStart = async (): Promise<string> => {
-      const child = startNode(t, configOf(2), 'pipe');
-      const [log, [code]] = await Promise.all([
-        text(child.stderr ?? assert.fail()),
-        once(child, 'exit'),
-      ]);
-      assert.equal(code, 78, log);
-      return log;
-    };
+    await cluster.node(2).stop();
+    const failedStart = async () => (await cluster.node(2).start().expectExit(78)).stderr;
     const config = readFileSync(configOf(2), 'utf8');
     writeFileSync(configOf(2), config.replace('"run_sql"', '"misspelt"'));
     assert.match(await failedStart(), /sample\.so does not add misspelt/);

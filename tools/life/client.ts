@@ -1,12 +1,11 @@
 // A client of one cluster's public API, logged in as its administrator.
 
 import { once } from 'node:events';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
 import { Agent, get } from 'node:https';
-import { bcryptCostMin } from '#security/auth/credentials.ts';
-import { hashPassword } from '#security/auth/hash-password.ts';
-import { type RequestOptions, sendRequest } from '#test/e2e/support/request.ts';
+import { makeLoginsFast } from '#test/harness/join.ts';
+import { type RequestOptions, sendRequest } from '#test/harness/request.ts';
 import type { Machine } from './machine.ts';
 
 const timeoutMs = 20_000;
@@ -46,9 +45,7 @@ export class Client {
   constructor(first: Machine) {
     this.#passwordFile = first.pathOf('admin.password');
     this.#password = readFileSync(this.#passwordFile, 'utf8').trim();
-    const password = hashPassword(this.#password, bcryptCostMin);
-    const users = [{ username: 'admin', password, perms: ['all'] }];
-    writeFileSync(first.pathOf('auth.json'), JSON.stringify(users));
+    makeLoginsFast(first);
     this.trust(first.pathOf('certs/client-ca.crt'));
   }
 

@@ -1,43 +1,21 @@
-// One machine of the life test: a node's directory, its ports and its process.
+// One machine of the life test: a node whose commands the operator types into the terminal.
 import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { dump, load } from 'js-yaml';
-import { steadyElectionMs } from '#test/e2e/support/cluster.ts';
-import type { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { steadyElectionMs } from '#test/harness/cluster.ts';
+import { ClusterNode } from '#test/harness/node.ts';
 import type { Terminal } from './terminal.ts';
 
 /** Few heartbeats and no needless elections, so that several clusters fit on a busy core. */
-const runOptions = ['--raft.heartbeatMs=400', `--raft.electionMs=${steadyElectionMs}`];
+const settings = ['--raft.heartbeatMs=400', `--raft.electionMs=${steadyElectionMs}`];
 
 type Section = Record<string, unknown>;
 
-export class Machine {
-  readonly name: string;
-  readonly directory: string;
-  /** Of the API. The peer port and the join port follow it. */
-  readonly port: number;
+export class Machine extends ClusterNode {
   readonly #terminal: Terminal;
-  #node: RunningCommand | undefined;
 
   constructor(name: string, directory: string, port: number, terminal: Terminal) {
-    this.name = name;
-    this.directory = directory;
-    this.port = port;
+    super({ name, directory, port, settings }, (args) => terminal.start(...args));
     this.#terminal = terminal;
-  }
-
-  /** For `init` and `join`. */
-  get portOptions(): readonly string[] {
-    return ['--http-port', String(this.port), '--peer-port', String(this.port + 1)];
-  }
-
-  /** Whether the node was started and not stopped, even if it has exited by itself. */
-  get isStarted(): boolean {
-    return this.#node !== undefined;
-  }
-
-  pathOf(file: string): string {
-    return join(this.directory, file);
   }
 
   /** Runs a command that acts on this machine's node. */
@@ -47,8 +25,7 @@ export class Machine {
 
   /** Changes a dotted key of node.yaml. Undefined removes it. */
   configure(key: string, value: unknown): void {
-    const path = this.pathOf('node.yaml');
-    const config = load(readFileSync(path, 'utf8')) as Section;
+    const config = load(readFileSync(this.config, 'utf8')) as Section;
     const parents = key.split('.');
     const leaf = parents.pop() ?? key;
     let section = config;
@@ -58,31 +35,18 @@ export class Machine {
     }
     if (value === undefined) Reflect.deleteProperty(section, leaf);
     else section[leaf] = value;
-    writeFileSync(path, dump(config));
+    writeFileSync(this.config, dump(config));
   }
 
-  /** Resolves when the node serves, which needs a quorum. */
-  async start(): Promise<void> {
-    this.#node = this.#terminal.start('run', '--config', this.pathOf('node.yaml'), ...runOptions);
-    await this.#node.waitForOutput(/"msg":"serving"/);
-  }
-
-  /** SIGINT is an orderly stop that does not wait for load balancers. */
-  async stop(signal: 'SIGINT' | 'SIGKILL' = 'SIGINT'): Promise<void> {
+  /** @throws Error if the node has exited before, which is a finding */
+  override stop(signal?: NodeJS.Signals): Promise<number | null> {
     this.requireNoExit();
-    const node = this.#node;
-    this.#node = undefined;
-    await node?.stop(signal);
+    return super.stop(signal);
   }
 
-  async restart(): Promise<void> {
+  /** Resolves when the node serves again. */
+  override async restart(): Promise<void> {
     await this.stop();
-    await this.start();
-  }
-
-  /** @throws Error if the node has exited without being told to */
-  requireNoExit(): void {
-    if (this.#node?.code === undefined) return;
-    throw new Error(`${this.name} exited by itself, with code ${this.#node.code}`);
+    await this.serve();
   }
 }

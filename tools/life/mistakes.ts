@@ -1,7 +1,7 @@
 // Mistakes of an operator. Each waits for its alarm, and then does what the manual says.
 import assert from 'node:assert/strict';
 import { renameSync } from 'node:fs';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import type { Client } from './client.ts';
 import type { Machine } from './machine.ts';
 import { copyDirectory, createStore, writeStoreFile } from './site.ts';
@@ -59,7 +59,7 @@ const runCopy = async (context: StepContext, original: 'busy' | 'idle'): Promise
     await oracle.waitForArchive((await application.nextWrite()).index, site.renewer);
   }
   await site.maybeCompactLogs();
-  await copy.start();
+  await copy.serve();
   await archiveForeignRow(context, copy, site.client);
   const { archive } = await eventually('the copy responds', () => site.client.status(copy));
   await copy.stop();
@@ -129,14 +129,14 @@ const ownStore: Step = {
     await machine.stop();
     createStore(machine.pathOf('store'));
     writeStoreFile(machine.pathOf('backups.json'), machine.pathOf('store'));
-    await machine.start();
+    await machine.serve();
     await site.transferTo(machine);
     await oracle.waitForArchive((await application.nextWrite()).index, machine);
     await oracle.requireAlarm('store_not_shared');
     await site.maybeCompactLogs();
     await machine.stop();
     site.configureBackups(machine);
-    await machine.start();
+    await machine.serve();
     return `on ${machine.name}`;
   },
 };

@@ -17,7 +17,7 @@ const killAll = (machines: readonly Machine[]) =>
   Promise.all(machines.map((machine) => machine.stop('SIGKILL')));
 
 const startAll = (machines: readonly Machine[]) =>
-  Promise.all(machines.map((machine) => machine.start()));
+  Promise.all(machines.map((machine) => machine.serve()));
 
 const serverOptions = (site: Site): readonly string[] => [
   '--server',
@@ -175,7 +175,7 @@ const recover: Step = {
     const output = await terminal.run(...documentedArgs('epoch', values));
     site.voters = [survivor];
     await site.maybeAppointRenewer();
-    await survivor.start();
+    await survivor.serve();
     const [, offered, file] = /^\s*stockade (restore .* --output (\S+))$/m.exec(output) ?? [];
     if (offered === undefined || file === undefined) return `from ${survivor.name}`;
     await terminal.run(...offered.split(' '));

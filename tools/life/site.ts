@@ -4,8 +4,9 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { eventually, removeDirectory } from '#test/e2e/support/cluster.ts';
 import { documentedArgs } from '#test/e2e/support/documented-commands.ts';
+import { removeDirectory } from '#test/harness/files.ts';
+import { eventually } from '#test/harness/wait.ts';
 import type { RandomInteger } from '../soak/seeded-random.ts';
 import { Client } from './client.ts';
 import { Machine } from './machine.ts';
@@ -97,7 +98,7 @@ export class Site {
     await first.run('init', '--name', first.name, '--advertise', '127.0.0.1', ...first.portOptions);
     const client = new Client(first);
     this.configureClusterSettings(first);
-    await first.start();
+    await first.serve();
     return client;
   }
 
@@ -136,7 +137,7 @@ export class Site {
     const output = await terminal.run(...args);
     if (/NOT copied.*backup\.auto\.rebuild/s.test(output))
       machine.configure('backup.auto.rebuild', true);
-    await machine.start();
+    await machine.serve();
     const admitted = await terminal.finish(admit);
     assert.equal(admitted.code, 0, admitted.output);
   }

@@ -1,8 +1,7 @@
 // Runs the operator's `stockade` commands, and keeps a transcript of them and of the nodes' logs.
 import { setTimeout as pause } from 'node:timers/promises';
 import { exitCodes } from '#base/command-line/exit-code.ts';
-import { timeoutMs } from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { RunningCommand } from '#test/harness/command.ts';
 
 const attemptsMax = 4;
 const retryMs = 2000;
@@ -41,9 +40,8 @@ export class Terminal {
 
   /** Waits for a command to end. One that hangs is killed, and has no code. */
   async finish(command: RunningCommand): Promise<Outcome> {
-    using _deadline = setTimeout(() => command.kill('SIGKILL'), timeoutMs);
-    const code = await command.waitForExit();
-    return { code, output: command.stdout + command.stderr };
+    const { code, stdout, stderr } = await command.finish();
+    return { code, output: stdout + stderr };
   }
 
   /** Runs a command that may fail. */

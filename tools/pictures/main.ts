@@ -8,8 +8,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { asInProduction } from '#test/harness/command.ts';
+import { emptyClusterAt } from '#test/harness/join.ts';
 import { Load } from '../soak/load.ts';
-import { Nodes } from '../soak/nodes.ts';
+import { formCluster } from '../soak/nodes.ts';
 import { renderScreen, Screen } from './screen.ts';
 
 const chromiumFile = '/usr/bin/chromium';
@@ -90,27 +93,32 @@ const shellInput = [
   '.nodes',
 ];
 
-const shellPicture = async (nodes: Nodes): Promise<void> => {
-  const args = ['shell', '--server', nodes.directoryOf(0)];
+const shellPicture = async (cluster: Cluster): Promise<void> => {
+  const args = ['shell', '--server', cluster.node(0).directory];
   takePicture('shell', renderScreen(await captureTerminal(args, shellInput, 8000)));
 };
 
-const statusPicture = async (nodes: Nodes): Promise<void> => {
-  const load = await Load.start(nodes, 6, (message) => process.stderr.write(`${message}\n`));
-  const args = ['status', '--watch', '--data', nodes.directoryOf(0)];
+const statusPicture = async (cluster: Cluster): Promise<void> => {
+  const load = await Load.start(cluster, 6, (message) => process.stderr.write(`${message}\n`));
+  const args = ['status', '--watch', '--data', cluster.node(0).directory];
   const screen = await captureTerminal(args, [], 15_000);
   await load.stop();
   takePicture('status-watch', renderScreen(screen));
 };
 
-const nodes = new Nodes({ directory, portBase: Number(values['port-base']), program });
+const cluster = emptyClusterAt({
+  directory,
+  portBase: Number(values['port-base']),
+  nodeCount: values['shell-only'] ? 1 : 3,
+  keepsAlive: true,
+  nodeOptionsOf: () => ({ launch: { ...asInProduction, program }, runLaunch: {} }),
+});
 try {
   mkdirSync(target, { recursive: true });
-  const numbers = values['shell-only'] ? [1] : [1, 2, 3];
-  await nodes.form(numbers.map((number) => join(directory, `n${number}`)));
-  if (!values['shell-only']) await statusPicture(nodes);
-  await shellPicture(nodes);
+  await formCluster(cluster);
+  if (!values['shell-only']) await statusPicture(cluster);
+  await shellPicture(cluster);
 } finally {
-  await nodes.stop();
+  await cluster.stop();
   rmSync(directory, { recursive: true, force: true });
 }

@@ -1,7 +1,8 @@
 // Measures how long the cluster accepts no write. The other clients cannot tell, because each waits
 // for one node at a time, which may be the faulty one.
 import { randomBytes } from 'node:crypto';
-import type { Nodes } from './nodes.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { within } from './nodes.ts';
 
 /** With a healthy quorum, writes must resume within this time. */
 export const pauseSecondsMax = 15;
@@ -12,7 +13,7 @@ const probeBytes = 2000;
 
 /** Sends writes to the nodes in turn, without waiting for earlier ones. `Load` makes its table. */
 export class AvailabilityProbe implements AsyncDisposable {
-  readonly #nodes: Nodes;
+  readonly #cluster: Cluster;
   readonly #timer = setInterval(() => {
     this.#pending = Promise.all([this.#pending, this.#probe()]).then(() => undefined);
   }, probeIntervalMs);
@@ -21,8 +22,8 @@ export class AvailabilityProbe implements AsyncDisposable {
   #lastWriteMs = performance.now();
   #longestPauseMs = 0;
 
-  constructor(nodes: Nodes) {
-    this.#nodes = nodes;
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
   }
 
   /** The longest time without an acknowledged write since the last call. */
@@ -40,13 +41,13 @@ export class AvailabilityProbe implements AsyncDisposable {
   }
 
   async #probe(): Promise<void> {
-    const index = this.#probes++ % this.#nodes.all.length;
+    const index = this.#probes++ % this.#cluster.nodeCount;
     const payload = randomBytes(probeBytes).toString('base64');
     const body = JSON.stringify([['REPLACE INTO probe VALUES (1, ?)', payload]]);
-    const response = await this.#nodes
-      .request(index, '/db/execute', { body })
+    const response = await this.#cluster
+      .request(index, '/db/execute', { ...within(), body })
       .catch(() => undefined);
-    if (response?.status === 200 && !response.body.includes('"error"')) this.#endPause();
+    if (response?.status === 200 && !response.text.includes('"error"')) this.#endPause();
   }
 
   #endPause(): void {

@@ -8,8 +8,9 @@ import { DatabaseSync } from 'node:sqlite';
 import { setTimeout as pause } from 'node:timers/promises';
 import { systemErrorCode } from '#base/io/file-system.ts';
 import type { FileFaults } from '#test/e2e/support/file-faults.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
 import type { Namespaces } from './network.ts';
-import type { Nodes } from './nodes.ts';
+import { addNode, runCommand, statusOf, within } from './nodes.ts';
 import type { RandomInteger } from './seeded-random.ts';
 
 /** Writing that many zeros would block the clients, which run in this process. */
@@ -19,7 +20,7 @@ const mib = 1024 * 1024;
 const voters = [0, 1, 2] as const;
 
 export interface FaultContext {
-  readonly nodes: Nodes;
+  readonly cluster: Cluster;
   readonly network: Namespaces;
   readonly randomInteger: RandomInteger;
   /** The small file system that the third node is on. */
@@ -53,23 +54,23 @@ export const randomDurationMs = (
 ): number => (from + randomInteger(to - from + 1)) * 1000;
 
 /** The index of the leader that the first node knows, or -1. */
-export const leaderOf = async ({ nodes }: FaultContext): Promise<number> =>
-  Number((await nodes.status(0)).store.leader.node_id.slice(1)) - 1;
+export const leaderOf = async ({ cluster }: FaultContext): Promise<number> =>
+  Number((await statusOf(cluster, 0)).store.leader.node_id.slice(1)) - 1;
 
 export const nodeName = (index: number): string => `n${index + 1}`;
 
 const killNode = async (context: FaultContext): Promise<string> => {
   const index = randomVictim(context);
-  await context.nodes.kill(index, 'SIGKILL');
+  await context.cluster.node(index).kill();
   await pause(randomDurationMs(context, 0, 6));
-  context.nodes.start(index);
+  context.cluster.node(index).start();
   return nodeName(index);
 };
 
-const killMajority = async ({ nodes, sparesFirst }: FaultContext): Promise<string> => {
+const killMajority = async ({ cluster, sparesFirst }: FaultContext): Promise<string> => {
   const victims = voters.slice(sparesFirst ? 1 : 0);
-  await Promise.all(victims.map((index) => nodes.kill(index, 'SIGKILL')));
-  for (const index of victims) nodes.start(index);
+  await Promise.all(victims.map((index) => cluster.node(index).kill()));
+  for (const index of victims) cluster.node(index).start();
   return victims.map(nodeName).join(', ');
 };
 
@@ -93,7 +94,7 @@ const cutLinks = async (context: FaultContext): Promise<string> => {
 
 const killChildProcess = async (context: FaultContext): Promise<string> => {
   const index = randomVictim(context);
-  const { processes } = await context.nodes.status(index);
+  const { processes } = await statusOf(context.cluster, index);
   const [role, pid] =
     context.randomInteger(2) === 0
       ? ['writer', processes.writer.pid]
@@ -120,24 +121,24 @@ const pauseProcess = async (pid: number, ms: number): Promise<void> => {
 const pauseNode = async (context: FaultContext): Promise<string> => {
   const index = randomVictim(context);
   const ms = randomDurationMs(context, 1, 12);
-  await pauseProcess(context.nodes.pidOf(index), ms);
+  await pauseProcess(context.cluster.node(index).pid, ms);
   return `${nodeName(index)} for ${ms / 1000} s`;
 };
 
 const pauseWriter = async (context: FaultContext): Promise<string> => {
   const index = randomVictim(context);
   const ms = randomDurationMs(context, 1, 8);
-  const { processes } = await context.nodes.status(index);
+  const { processes } = await statusOf(context.cluster, index);
   await pauseProcess(processes.writer.pid, ms);
   return `${nodeName(index)} for ${ms / 1000} s`;
 };
 
 const restart = async (context: FaultContext): Promise<string> => {
   const index = randomVictim(context);
-  const code = await context.nodes.kill(index, 'SIGTERM');
+  const code = await context.cluster.node(index).stop('SIGTERM');
   if (code !== 0)
     throw new Error(`${nodeName(index)} exited with ${code} when it was asked to stop`);
-  context.nodes.start(index);
+  context.cluster.node(index).start();
   return nodeName(index);
 };
 
@@ -157,29 +158,30 @@ const fillDisk = async (context: FaultContext): Promise<string> => {
 };
 
 const transfer = async (context: FaultContext): Promise<string> => {
-  const from = context.nodes.directoryOf(randomNode(context));
+  const from = context.cluster.node(randomNode(context)).directory;
   const to = nodeName(randomNode(context));
-  await context.nodes.stockade('transfer', to, '--data', from);
+  await runCommand(context.cluster, 'transfer', to, '--data', from);
   return `to ${to}`;
 };
 
-const renew = async ({ nodes }: FaultContext): Promise<string> => {
-  await nodes.stockade('renew', '--data', nodes.directoryOf(0));
+const renew = async ({ cluster }: FaultContext): Promise<string> => {
+  await runCommand(cluster, 'renew', '--data', cluster.node(0).directory);
   return 'all certificates of all nodes';
 };
 
-const rotate = async ({ nodes }: FaultContext): Promise<string> => {
-  await nodes.stockade('rotate-ca', '--kind', 'peer', '--data', nodes.directoryOf(0));
+const rotate = async ({ cluster }: FaultContext): Promise<string> => {
+  await runCommand(cluster, 'rotate-ca', '--kind', 'peer', '--data', cluster.node(0).directory);
   return 'the peer CA';
 };
 
 /** Checks that a backup taken under load is valid and has only complete transactions. */
 const backup = async (context: FaultContext): Promise<string> => {
   const index = randomNode(context);
-  const { status, body } = await context.nodes.request(index, '/db/backup', { timeoutMs: 60_000 });
-  if (status !== 200) throw new Error(`backup: ${status} ${body.toString().slice(0, 200)}`);
-  const file = join(context.nodes.directory, 'backup.sqlite');
-  writeFileSync(file, body, { mode: 0o600 });
+  const { cluster } = context;
+  const { status, text, bytes } = await cluster.request(index, '/db/backup', within(60_000));
+  if (status !== 200) throw new Error(`backup: ${status} ${text.slice(0, 200)}`);
+  const file = join(cluster.directory, 'backup.sqlite');
+  writeFileSync(file, bytes, { mode: 0o600 });
   const database = new DatabaseSync(file, { readOnly: true });
   try {
     const integrity = database.prepare('PRAGMA integrity_check').all();
@@ -195,36 +197,39 @@ const backup = async (context: FaultContext): Promise<string> => {
     database.close();
     rmSync(file);
   }
-  return `of ${nodeName(index)}, ${(body.length / mib).toFixed(1)} MiB`;
+  return `of ${nodeName(index)}, ${(bytes.length / mib).toFixed(1)} MiB`;
 };
 
 const snapshot = async (context: FaultContext): Promise<string> => {
   const index = randomNode(context);
-  const { status, body } = await context.nodes.request(index, '/snapshot', { method: 'POST' });
-  if (status !== 200) throw new Error(`snapshot: ${status} ${body.toString().slice(0, 200)}`);
+  const { status, text } = await context.cluster.request(index, '/snapshot', {
+    ...within(),
+    method: 'POST',
+  });
+  if (status !== 200) throw new Error(`snapshot: ${status} ${text.slice(0, 200)}`);
   return nodeName(index);
 };
 
 /** The second or third node loses its disk and comes back under its old name and address. */
 const replace = async (context: FaultContext): Promise<string> => {
-  const { nodes } = context;
+  const { cluster } = context;
   const index = 1 + context.randomInteger(2);
-  const directory = nodes.directoryOf(index);
-  await nodes.kill(index, 'SIGKILL');
-  await nodes.stockade('remove', nodeName(index), '--data', nodes.directoryOf(0));
+  const { directory } = cluster.node(index);
+  await cluster.node(index).kill();
+  await runCommand(cluster, 'remove', nodeName(index), '--data', cluster.node(0).directory);
   rmSync(directory, { recursive: true, force: true });
-  await nodes.admit(index, directory);
+  await addNode(cluster, index);
   return nodeName(index);
 };
 
 /** Adds, promotes and removes a read replica. */
 const grow = async (context: FaultContext): Promise<string> => {
-  const { nodes } = context;
-  const directory = join(nodes.directory, 'n4');
-  const remove = () => nodes.stockade('remove', 'n4', '--data', nodes.directoryOf(0));
+  const { cluster } = context;
+  const { directory } = cluster.node(3);
+  const remove = () => runCommand(cluster, 'remove', 'n4', '--data', cluster.node(0).directory);
   try {
-    await nodes.admit(3, directory, ['--read-replica']);
-    await nodes.stockade('promote', 'n4', '--data', nodes.directoryOf(0));
+    await addNode(cluster, 3, ['--read-replica']);
+    await runCommand(cluster, 'promote', 'n4', '--data', cluster.node(0).directory);
     await pause(randomDurationMs(context, 2, 8));
     await remove();
   } catch (error) {
@@ -232,7 +237,7 @@ const grow = async (context: FaultContext): Promise<string> => {
     await remove().catch(() => undefined);
     throw error;
   } finally {
-    await nodes.forget(3);
+    await cluster.node(3).kill();
     // The children of the killed node may still be writing.
     rmSync(directory, { recursive: true, force: true, maxRetries: 10 });
   }

@@ -3,7 +3,9 @@
 
 import { randomBytes } from 'node:crypto';
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Nodes, waitUntil } from './nodes.ts';
+import { systemErrorCode } from '#base/io/file-system.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { waitUntil, within } from './nodes.ts';
 
 /** The pause between writes keeps the cluster below saturation. */
 const writeIntervalMs = 40;
@@ -24,13 +26,13 @@ export class Load {
   #reads = 0;
   /** Acknowledged writes of each client. */
   readonly #counts: number[];
-  readonly #nodes: Nodes;
+  readonly #cluster: Cluster;
   readonly #reportFinding: (message: string) => void;
   readonly #clientLoops: Promise<void>[];
   #stopped = false;
 
-  private constructor(nodes: Nodes, clients: number, reportFinding: (message: string) => void) {
-    this.#nodes = nodes;
+  private constructor(cluster: Cluster, clients: number, reportFinding: (message: string) => void) {
+    this.#cluster = cluster;
     this.#reportFinding = reportFinding;
     this.#counts = Array.from({ length: clients }, () => 0);
     this.#clientLoops = this.#counts.map((_, client) => this.#runClient(client));
@@ -38,7 +40,7 @@ export class Load {
 
   /** Creates the tables and starts the clients. */
   static async start(
-    nodes: Nodes,
+    cluster: Cluster,
     clients: number,
     reportFinding: (message: string) => void,
   ): Promise<Load> {
@@ -51,9 +53,12 @@ export class Load {
         index,
       ]),
     ]);
-    const { status, body: output } = await nodes.request(0, '/db/execute?transaction', { body });
-    if (status !== 200 || output.includes('"error"')) throw new Error(output.toString());
-    return new Load(nodes, clients, reportFinding);
+    const { status, text: output } = await cluster.request(0, '/db/execute?transaction', {
+      ...within(),
+      body,
+    });
+    if (status !== 200 || output.includes('"error"')) throw new Error(output);
+    return new Load(cluster, clients, reportFinding);
   }
 
   /** Waits until every client has completed this many more writes. */
@@ -72,10 +77,11 @@ export class Load {
 
   /** What is wrong with the database of node `index`. Call this after `stop`. */
   async verify(index: number): Promise<readonly string[]> {
-    const rows = await this.#nodes.query(
+    const rows = await this.#cluster.query(
       index,
       `SELECT c.n, count(r.n), count(DISTINCT r.n), max(r.n) FROM counters AS c
         LEFT JOIN rows AS r USING (client) GROUP BY client ORDER BY client`,
+      'none',
     );
     return this.#counts.flatMap((count, client) =>
       rows[client]?.every((found) => found === count)
@@ -115,7 +121,7 @@ export class Load {
     ]);
     const startMs = performance.now();
     for (let tries = 1; ; tries++) {
-      const refusal = await this.#write((client + n + tries) % this.#voterCount(), body, key);
+      const refusal = await this.#write((client + n + tries) % this.#cluster.nodeCount, body, key);
       if (refusal === '') {
         this.#latenciesMs.push(performance.now() - startMs);
         return true;
@@ -131,35 +137,35 @@ export class Load {
     }
   }
 
-  #voterCount(): number {
-    return Math.min(3, this.#nodes.all.length);
-  }
-
   /** Resolves to '' if acknowledged, or to the error without its variable parts. */
   async #write(index: number, body: string, key: string): Promise<string> {
     const headers = { 'idempotency-key': key };
     try {
-      const response = await this.#nodes.request(index, '/db/execute?transaction', {
+      const response = await this.#cluster.request(index, '/db/execute?transaction', {
+        ...within(),
         body,
         headers,
       });
-      const text = response.body.toString();
+      const { text } = response;
       if (response.status === 200 && !text.includes('"error"')) return '';
       const code = /"code":"(\w+)"/.exec(text)?.[1] ?? text.slice(0, 80);
       if (code === 'key_reused') this.#reportFinding(`${key}: ${text}`);
       return `${response.status} ${code}`;
     } catch (error) {
-      return error instanceof Error && 'code' in error ? String(error.code) : 'no response in time';
+      const code = systemErrorCode(error) ?? 'ABORT_ERR';
+      return code === 'ABORT_ERR' ? 'no response in time' : code;
     }
   }
 
   /** Checks that acknowledged writes are visible on any node. */
   async #read(client: number, n: number): Promise<void> {
-    const index = (client + n) % this.#voterCount();
+    const index = (client + n) % this.#cluster.nodeCount;
     const body = JSON.stringify([['SELECT n FROM counters WHERE client = ?', client]]);
     const path = '/db/query?level=linearizable';
-    const response = await this.#nodes.request(index, path, { body }).catch(() => undefined);
-    const counter = /\[\[(\d+)\]\]/.exec(response?.body.toString() ?? '')?.[1];
+    const response = await this.#cluster
+      .request(index, path, { ...within(), body })
+      .catch(() => undefined);
+    const counter = /\[\[(\d+)\]\]/.exec(response?.text ?? '')?.[1];
     if (response?.status !== 200 || counter === undefined) return;
     this.#reads += 1;
     if (Number(counter) === n) return;

@@ -4,7 +4,15 @@
 //   npm run soak -- --minutes 60 --seed 1 [--fault REGEX]
 
 import { execFileSync } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -13,6 +21,9 @@ import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { messageOf } from '#base/errors.ts';
 import { formatTable } from '#base/text/table.ts';
 import { FileFaults } from '#test/e2e/support/file-faults.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { asInProduction } from '#test/harness/command.ts';
+import { emptyClusterAt } from '#test/harness/join.ts';
 import { createEntriesSql, selectEntriesSql, Traffic } from '#test/orms/traffic.ts';
 import { currentPrograms } from '../bundle.mjs';
 import { AvailabilityProbe, pauseSecondsMax } from './availability.ts';
@@ -27,7 +38,7 @@ import {
 } from './growth.ts';
 import { Load } from './load.ts';
 import { Namespaces } from './network.ts';
-import { Nodes, waitUntil } from './nodes.ts';
+import { formCluster, statusOf, waitUntil, within } from './nodes.ts';
 import { ResourceSampler } from './resource-samples.ts';
 import { seededRandom } from './seeded-random.ts';
 import { slowFaults } from './slow-faults.ts';
@@ -110,17 +121,17 @@ const prepareStorage = async (): Promise<void> => {
 };
 
 /** Whether all nodes are ready and reach each other. */
-const isHealthy = async (nodes: Nodes): Promise<boolean> => {
-  for (const index of nodes.all) {
-    if (nodes.pidOf(index) === 0) {
+const isHealthy = async (cluster: Cluster): Promise<boolean> => {
+  for (const index of cluster.indexes) {
+    if (cluster.node(index).pid === 0) {
       reportFinding(`n${index + 1} exited unexpectedly`);
       if (findings.length > findingsMax) throw new Error('too many findings');
-      nodes.start(index);
+      cluster.node(index).start();
     }
-    if (!(await nodes.isReady(index))) return false;
+    if (!(await cluster.isReady(index, within(3000)))) return false;
   }
-  const response = await nodes.request(0, '/nodes', { timeoutMs: 5000 }).catch(() => undefined);
-  const text = response?.body.toString() ?? '';
+  const response = await cluster.request(0, '/nodes', within(5000)).catch(() => undefined);
+  const text = response?.text ?? '';
   return response?.status === 200 && !text.includes('"reachable":false') && text.includes('n3');
 };
 
@@ -136,7 +147,7 @@ const injectFault = async (
   });
   const restoredMs = performance.now();
   await waitUntil(`the cluster is healthy after "${name}" (${detail})`, () =>
-    isHealthy(context.nodes),
+    isHealthy(context.cluster),
   );
   await waitForWrites();
   const recoverySeconds = secondsSince(restoredMs);
@@ -158,25 +169,28 @@ const describeResults = (): string =>
     ]),
   ]);
 
-const soak = async (nodes: Nodes): Promise<void> => {
+const soak = async (cluster: Cluster): Promise<void> => {
   await prepareStorage();
-  await nodes.form([join(directory, 'n1'), join(directory, 'n2'), join(disk, 'n3')]);
+  await formCluster(cluster);
   log('three nodes are ready; the third is on a small disk');
-  await createFiller(nodes);
+  await createFiller(cluster);
   await using cleanUp = new AsyncDisposableStack();
-  const load = await Load.start(nodes, Number(values.clients), reportFinding);
+  const load = await Load.start(cluster, Number(values.clients), reportFinding);
   cleanUp.defer(() => load.stop());
-  const transfers = await startTransfers(nodes);
+  const transfers = await startTransfers(cluster);
   cleanUp.defer(transfers.stop);
   await transfers.waitForCommit();
-  await nodes.request(0, '/db/execute', { body: JSON.stringify([createEntriesSql]) });
-  const traffic = new Traffic({ ...(await newLogin(nodes)), orms: ['drizzle'], pauseMs: 1000 });
+  await cluster.request(0, '/db/execute', {
+    ...within(),
+    body: JSON.stringify([createEntriesSql]),
+  });
+  const traffic = new Traffic({ ...(await newLogin(cluster)), orms: ['drizzle'], pauseMs: 1000 });
   cleanUp.defer(() => traffic.stop());
 
-  const sampler = new ResourceSampler(nodes, archive);
+  const sampler = new ResourceSampler(cluster, archive);
   const certificates = new Set<string>();
   const sampling = setInterval(() => {
-    certificates.add(readFileSync(join(nodes.directoryOf(0), 'certs', 'peer.crt'), 'utf8'));
+    certificates.add(readFileSync(join(cluster.node(0).directory, 'certs', 'peer.crt'), 'utf8'));
     void sampler.poll();
     // Only the whole series tells a leak from a late warm-up.
     writeFileSync(join(directory, 'samples.json'), JSON.stringify(sampler.series));
@@ -184,17 +198,17 @@ const soak = async (nodes: Nodes): Promise<void> => {
   cleanUp.use(sampling);
   const loadStartMs = performance.now();
   const minute = (): number => secondsSince(loadStartMs) / 60;
-  const probe = cleanUp.use(new AvailabilityProbe(nodes));
+  const probe = cleanUp.use(new AvailabilityProbe(cluster));
   const kinds = [...faults, ...slowFaults].filter(({ name }) =>
     new RegExp(values.fault).test(name),
   );
   for (const fault of dealFaults(kinds, randomInteger)) {
     if (minute() >= minutes) break;
-    await fillCaches(nodes);
+    await fillCaches(cluster);
     await pause(2000 + randomInteger(10_000));
     const sparesFirst = minute() > sparedFromMinute;
     const context = {
-      nodes,
+      cluster,
       network,
       randomInteger,
       disk,
@@ -222,37 +236,44 @@ const soak = async (nodes: Nodes): Promise<void> => {
   );
   if (minutes >= flatMinutesMin) for (const leak of findLeaks(sampler.judged)) reportFinding(leak);
 
-  await waitUntilSettled(nodes);
-  for (const index of nodes.all) {
-    const alarms = (await nodes.status(index)).alarms.map(({ message }) => message);
+  await waitUntilSettled(cluster);
+  for (const index of cluster.indexes) {
+    const alarms = (await statusOf(cluster, index)).alarms.map(({ message }) => message);
     for (const fault of [
       ...alarms,
       ...(await load.verify(index)),
       ...(await transfers.verify(index)),
-      ...traffic.faultsIn(await nodes.query(index, selectEntriesSql)),
+      ...traffic.faultsIn(await cluster.query(index, selectEntriesSql, 'none')),
     ])
       reportFinding(`n${index + 1}: ${fault}`);
   }
-  await nodes.stop();
-  const hash = await requireSameContent(nodes, storeFile);
+  await cluster.stop();
+  const hash = await requireSameContent(cluster, storeFile);
   log(`every node and a restore from the archive have the content hash ${hash}`);
 };
 
 const program = join(await currentPrograms(), 'src/cli/main.js');
-const runOptions = Object.entries(settings).map(([name, value]) => `--${name}=${value}`);
-const nodes = new Nodes({
+const cluster = emptyClusterAt({
   directory,
   portBase: 4001,
-  program,
-  network,
-  runOptions,
-  wrapperOf: (index) => filesOf(index).wrapper,
+  nodeCount: 3,
+  keepsAlive: true,
+  nodeOptionsOf: (index) => ({
+    ...(index === 2 && { directory: join(disk, 'n3') }),
+    host: network.hostOf(index),
+    launch: { ...asInProduction, program, wrapper: network.wrapperOf(index) },
+    settings: Object.entries(settings).map(([name, value]) => `--${name}=${value}`),
+    runLaunch: {
+      wrapper: filesOf(index).wrapper,
+      output: openSync(join(directory, `n${index + 1}.log`), 'a'),
+    },
+  }),
 });
 log(`directory ${directory}, seed ${values.seed}`);
 if (minutes < flatMinutesMin) log(`growth is checked only from ${flatMinutesMin} minutes on`);
 else process.stdout.write(describeLimits(minutes));
-await soak(nodes).catch((error: unknown) => reportFinding(messageOf(error)));
-await nodes.stop();
+await soak(cluster).catch((error: unknown) => reportFinding(messageOf(error)));
+await cluster.stop();
 const keep = values.keep || findings.length > 0;
 if (keep) cpSync(disk, `${disk}-copy`, { recursive: true, filter: (to) => !to.endsWith('.sock') });
 execFileSync('/bin/umount', ['-l', disk]);

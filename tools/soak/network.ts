@@ -3,15 +3,6 @@ import { execFileSync } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 
-/** Where the nodes run. */
-export interface Network {
-  hostOf(index: number): string;
-  /** The command line that runs `command` on the host of node `index`. */
-  commandOn(index: number, command: readonly string[]): readonly string[];
-}
-
-export const loopback: Network = { hostOf: () => '127.0.0.1', commandOn: (_, command) => command };
-
 /** The packets that a node sends, or those that it receives. */
 export type Direction = 'from' | 'to';
 
@@ -22,7 +13,7 @@ const nowhere = '02:00:00:00:00:00';
 const ip = (line: string): void => void execFileSync(ipFile, line.split(' '));
 const tc = (line: string): void => void execFileSync('/sbin/tc', line.split(' '));
 
-export class Namespaces implements Network {
+export class Namespaces {
   /** Needs private network and mount namespaces, so that the kernel removes everything on exit. */
   constructor(hosts: number) {
     if (Object.keys(networkInterfaces()).length > 0)
@@ -45,8 +36,9 @@ export class Namespaces implements Network {
     return `10.0.0.${index + 1}`;
   }
 
-  commandOn(index: number, command: readonly string[]): readonly string[] {
-    return [ipFile, 'netns', 'exec', `host${index}`, ...command];
+  /** The words to put before a command that runs on the host of node `index`. */
+  wrapperOf(index: number): readonly string[] {
+    return [ipFile, 'netns', 'exec', `host${index}`];
   }
 
   /** Silently drops the packets in one direction, until the result is disposed of. */

@@ -4,8 +4,9 @@ import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { systemFiles } from '#base/io/file-system.ts';
 import { treeMemoryOf } from '#base/io/proc.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
 import { isLongEnough, type Resource, type Series } from './growth.ts';
-import type { Nodes } from './nodes.ts';
+import { statusOf, within } from './nodes.ts';
 
 const mib = 1024 * 1024;
 
@@ -36,15 +37,15 @@ const diskMibOf = (directory: string, isCounted: (name: string) => boolean): num
 const rounded = (value: number): number => Math.round(value * 100) / 100;
 
 export class ResourceSampler {
-  readonly #nodes: Nodes;
+  readonly #cluster: Cluster;
   readonly #archive: string;
   readonly #startMs = performance.now();
   /** By owner, resource and process ID. */
   readonly #series = new Map<string, Series>();
   #isPolling = false;
 
-  constructor(nodes: Nodes, archive: string) {
-    this.#nodes = nodes;
+  constructor(cluster: Cluster, archive: string) {
+    this.#cluster = cluster;
     this.#archive = archive;
   }
 
@@ -73,7 +74,7 @@ export class ResourceSampler {
     if (this.#isPolling) return;
     this.#isPolling = true;
     this.#sampleDisks();
-    const running = this.#nodes.all.filter((index) => this.#nodes.pidOf(index) !== 0);
+    const running = this.#cluster.indexes.filter((index) => this.#cluster.node(index).pid !== 0);
     for (const index of running) this.#sampleProcesses(index);
     // A fault may have paused a node.
     await Promise.allSettled(running.map((index) => this.#sampleHeaps(index)));
@@ -81,7 +82,7 @@ export class ResourceSampler {
   }
 
   #sampleProcesses(index: number): void {
-    const nodePid = this.#nodes.pidOf(index);
+    const nodePid = this.#cluster.node(index).pid;
     for (const { pid, anonymousBytes } of treeMemoryOf(nodePid, systemFiles)) {
       try {
         const owner = `${pid === nodePid ? 'node' : (roleOf(pid) ?? 'child')} of n${index + 1}`;
@@ -95,10 +96,8 @@ export class ResourceSampler {
 
   /** Only these processes report their heap. */
   async #sampleHeaps(index: number): Promise<void> {
-    const { node, writer, api_servers } = (await this.#nodes.status(index)).processes;
-    const metrics = (
-      await this.#nodes.request(index, '/metrics', { timeoutMs: 5000 })
-    ).body.toString();
+    const { node, writer, api_servers } = (await statusOf(this.#cluster, index)).processes;
+    const metrics = (await this.#cluster.request(index, '/metrics', within(5000))).text;
     for (const [role, label, pid] of [
       ['node', 'node', node],
       ['writer', 'writer', writer.pid],
@@ -116,8 +115,8 @@ export class ResourceSampler {
 
   /** The database is left out: it keeps every row and, for an hour, every idempotency key. */
   #sampleDisks(): void {
-    const otherFiles = this.#nodes.all.map((index) =>
-      diskMibOf(this.#nodes.directoryOf(index), (name) => name !== 'state.sqlite'),
+    const otherFiles = this.#cluster.indexes.map((index) =>
+      diskMibOf(this.#cluster.node(index).directory, (name) => name !== 'state.sqlite'),
     );
     const archivedLog = diskMibOf(this.#archive, (name) => name.startsWith('stockade-log-'));
     const backups = readdirSync(this.#archive).filter((name) => name.endsWith('.json'));

@@ -12,6 +12,7 @@ import {
   randomVictim,
 } from './faults.ts';
 import type { Direction } from './network.ts';
+import { runCommand } from './nodes.ts';
 
 interface Target {
   readonly name: string;
@@ -50,10 +51,10 @@ const hold = async (context: FaultContext): Promise<string> => {
 
 /** Mostly makes the victim the leader, whose faults are the harder ones. */
 const chooseVictim = async (context: FaultContext): Promise<number> => {
-  const { nodes, randomInteger } = context;
+  const { cluster, randomInteger } = context;
   const index = randomVictim(context);
   if (randomInteger(3) > 0)
-    await nodes.stockade('transfer', nodeName(index), '--data', nodes.directoryOf(0));
+    await runCommand(cluster, 'transfer', nodeName(index), '--data', cluster.node(0).directory);
   return index;
 };
 
@@ -68,14 +69,14 @@ const strikePath = async (
   { calls, isEssential }: Target,
   inject: (files: FileFaults, calls: Calls) => FileFault,
 ): Promise<string> => {
-  const { nodes } = context;
-  const victims = isEssential ? [await chooseVictim(context)] : nodes.all;
+  const { cluster } = context;
+  const victims = isEssential ? [await chooseVictim(context)] : cluster.indexes;
   const names = await describeVictims(context, victims);
   const faults = victims.map((index) =>
-    inject(context.filesOf(index), calls(nodes.directoryOf(index), context)),
+    inject(context.filesOf(index), calls(cluster.node(index).directory, context)),
   );
   // A reload reads the configured files, and writes to the log and the audit log.
-  for (const pid of victims.map((index) => nodes.pidOf(index)))
+  for (const pid of victims.map((index) => cluster.node(index).pid))
     if (pid !== 0) process.kill(pid, 'SIGHUP');
   const duration = await hold(context);
   for (const fault of faults) fault.heal();

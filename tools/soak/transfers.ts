@@ -3,7 +3,8 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { type Nodes, waitUntil } from './nodes.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { runCommand, waitUntil } from './nodes.ts';
 
 const clients = join(import.meta.dirname, '../../test/orms/clients');
 
@@ -13,18 +14,18 @@ const auditSql = `SELECT sum(balance), sum(balance != 1000
   - (SELECT total(amount) FROM payment WHERE sender = wallet.id)) FROM wallet`;
 
 /** What an application needs to connect as the administrator. `ca` is a path. */
-export const newLogin = async (nodes: Nodes) => {
-  const first = nodes.directoryOf(0);
-  const output = await nodes.stockade('user', 'token', 'add', 'admin', '--data', first);
+export const newLogin = async (cluster: Cluster) => {
+  const first = cluster.node(0).directory;
+  const { stdout } = await runCommand(cluster, 'user', 'token', 'add', 'admin', '--data', first);
   return {
-    urls: nodes.all.map((index) => nodes.urlOf(index)),
-    token: /^stk_\S+/m.exec(output)?.[0] ?? '',
+    urls: cluster.indexes.map((index) => cluster.node(index).url),
+    token: /^stk_\S+/m.exec(stdout)?.[0] ?? '',
     ca: join(first, 'certs', 'client-ca.crt'),
   };
 };
 
-export const startTransfers = async (nodes: Nodes) => {
-  const { urls, token, ca } = await newLogin(nodes);
+export const startTransfers = async (cluster: Cluster) => {
+  const { urls, token, ca } = await newLogin(cluster);
   const child = spawn(process.execPath, [join(clients, 'bank.mjs')], {
     stdio: ['pipe', 'pipe', 'inherit'],
     env: {
@@ -53,9 +54,9 @@ export const startTransfers = async (nodes: Nodes) => {
     },
     /** What is wrong with the database of node `index`. */
     verify: async (index: number): Promise<readonly string[]> => {
-      const rows = await nodes.query(index, 'SELECT id FROM payment');
+      const rows = await cluster.query(index, 'SELECT id FROM payment', 'none');
       const stored = new Set(rows.flat());
-      const audit = String(await nodes.query(index, auditSql));
+      const audit = String(await cluster.query(index, auditSql, 'none'));
       return [
         ...ids.committed.filter((id) => !stored.has(id)).map((id) => `transfer ${id} is lost`),
         ...ids.failed.filter((id) => stored.has(id)).map((id) => `failed transfer ${id} is stored`),

@@ -5,12 +5,13 @@ import { systemFiles } from '#base/io/file-system.ts';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { type Nodes, waitUntil } from './nodes.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { runCommand, statusOf, waitUntil } from './nodes.ts';
 
 /** Call this when no write is in flight. */
-export const waitUntilSettled = (nodes: Nodes): Promise<void> =>
+export const waitUntilSettled = (cluster: Cluster): Promise<void> =>
   waitUntil('all nodes and the archive have the same entries', async () => {
-    const all = await Promise.all(nodes.all.map((index) => nodes.status(index)));
+    const all = await Promise.all(cluster.indexes.map((index) => statusOf(cluster, index)));
     const chains = new Set(all.map(({ store }) => JSON.stringify(store.outcome_chain)));
     return (
       chains.size === 1 &&
@@ -19,12 +20,12 @@ export const waitUntilSettled = (nodes: Nodes): Promise<void> =>
   });
 
 /** Compares the database files of stopped nodes with a restore, and returns their content hash. */
-export const requireSameContent = async (nodes: Nodes, storeFile: string): Promise<string> => {
-  const restored = join(nodes.directory, 'restored.sqlite');
-  await nodes.stockade('restore', '--store', storeFile, '--output', restored);
-  await nodes.stockade('backups', 'verify', '--store', storeFile);
-  const replicas = nodes.all.map(
-    (index) => currentDatabaseFiles(join(nodes.directoryOf(index), 'data'), systemFiles).database,
+export const requireSameContent = async (cluster: Cluster, storeFile: string): Promise<string> => {
+  const restored = join(cluster.directory, 'restored.sqlite');
+  await runCommand(cluster, 'restore', '--store', storeFile, '--output', restored);
+  await runCommand(cluster, 'backups', 'verify', '--store', storeFile);
+  const replicas = cluster.indexes.map(
+    (index) => currentDatabaseFiles(cluster.node(index).data, systemFiles).database,
   );
   const hashes = [...replicas, restored].map((path) => {
     using engine = openEngine(path, { readonly: true });

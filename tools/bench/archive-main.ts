@@ -7,10 +7,10 @@ import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { eventually, removeDirectory } from '#test/e2e/support/cluster.ts';
-import { killAndWait } from '#test/e2e/support/run-node.ts';
+import { removeDirectory } from '#test/harness/files.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { currentPrograms } from '../bundle.mjs';
-import { servers, startStockade } from './clusters.ts';
+import { startStockade, stopServers } from './clusters.ts';
 import { measureCommand } from './measure-command.ts';
 import { measureUndo } from './undo.ts';
 import { literalUpdate } from './workloads.ts';
@@ -23,8 +23,6 @@ const { values, positionals } = parseArgs({
 const seconds = Number(positionals[0] ?? 8);
 const directory = mkdtempSync(join(tmpdir(), 'stockade-bench-'));
 const program = join(await currentPrograms(), 'src/cli/main.js');
-
-const stopServers = () => Promise.all(servers.map((server) => killAndWait(server, 'SIGTERM')));
 
 /** Times the whole command, including its start and the verification of the result. */
 const measureRestore = async () => {

@@ -1,24 +1,20 @@
-// Starts the clusters that the benchmark compares. Both use TLS and passwords.
+// Stockade and rqlite behind one interface, with the tables of the workloads. Both use TLS and
+// passwords.
 import assert from 'node:assert/strict';
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
-import {
-  appendFileSync,
-  existsSync,
-  mkdirSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { join } from 'node:path';
 import { systemFiles } from '#base/io/file-system.ts';
 import { cryptoRandom } from '#base/io/random.ts';
 import { upLayout } from '#cli/up/layout.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
-import { type ClusterFile, eventually, freePortBase } from '#test/e2e/support/cluster.ts';
-import { runtimeOf } from '#test/e2e/support/old-release.ts';
-import { sendRequest } from '#test/e2e/support/request.ts';
-import { killPid } from '#test/e2e/support/run-node.ts';
+import { killAndWait } from '#test/e2e/support/run-node.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { freePortBase } from '#test/harness/ports.ts';
+import { sendRequest } from '#test/harness/request.ts';
+import type { Place } from '#test/harness/up.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { rows, tablesOf } from './workloads.ts';
 
 export interface BenchCluster {
@@ -42,8 +38,16 @@ export interface BenchCluster {
   readonly settle: () => Promise<unknown>;
 }
 
-/** All started servers, for the caller to stop. */
+/** The other programs that were started, such as clients and rqlite. */
 export const servers: ChildProcess[] = [];
+const clusters: Cluster[] = [];
+
+/** Stops those, and all clusters. */
+export const stopServers = (): Promise<unknown> =>
+  Promise.all([
+    ...servers.map((server) => killAndWait(server, 'SIGTERM')),
+    ...clusters.map((cluster) => cluster.stop()),
+  ]);
 
 /** Returns the ID of the process. */
 export const startServer = (command: string, args: readonly string[]): number => {
@@ -116,13 +120,10 @@ export const startStockade = async (
   }
   // Early commits have no archive.
   const canArchive = readFileSync(program, 'utf8').includes('--no-archive');
-  const { file } = await startUp(program, directory, [
-    `--port-base=${portBase}`,
-    `--nodes=${count}`,
-    ...upOptions,
-    ...(archive === 'off' && canArchive ? ['--no-archive'] : []),
-  ]);
-  return prepareStockade(portBase, file);
+  const options = [...upOptions, ...(archive === 'off' && canArchive ? ['--no-archive'] : [])];
+  return prepareStockade(
+    await startUp(program, { directory, portBase, nodeCount: count }, options),
+  );
 };
 
 /** Starts three nodes without an archive, after `edit` has changed each one's configuration. */
@@ -131,30 +132,26 @@ export const startEdited = async (
   directory: string,
   edit: (config: string) => string,
 ): Promise<BenchCluster> => {
-  const portBase = await freePortBase(3);
-  const options = [`--port-base=${portBase}`, '--nodes=3', '--no-archive'];
+  const place = { directory, portBase: await freePortBase(3), nodeCount: 3 };
   // The program writes its own files, because an older one may not understand those of this tree.
-  const first = await startUp(program, directory, options);
-  await killPid(first.pid, 'SIGTERM');
-  for (const { config } of first.file.nodes)
+  const first = await startUp(program, place, ['--no-archive']);
+  await first.stop();
+  for (const { config } of first.indexes.map((at) => first.node(at)))
     writeFileSync(config, edit(readFileSync(config, 'utf8')));
-  const { file } = await startUp(program, directory, options);
-  return prepareStockade(portBase, file);
+  return prepareStockade(await startUp(program, place, ['--no-archive']));
 };
 
-const startUp = async (program: string, directory: string, options: readonly string[]) => {
-  const path = join(directory, 'cluster.json');
-  rmSync(path, { force: true });
-  const pid = startServer(runtimeOf(program), [program, 'up', '--data', directory, ...options]);
-  await eventually('Stockade has started', () => Promise.resolve(existsSync(path)));
-  const file: ClusterFile = JSON.parse(readFileSync(path, 'utf8'));
-  return { pid, file };
+const startUp = async (program: string, place: Place, options: readonly string[]) => {
+  const { directory, portBase, nodeCount } = place;
+  const all = [`--port-base=${portBase}`, `--nodes=${nodeCount}`, ...options];
+  const cluster = await Cluster.resume(directory, portBase, nodeCount, all, program);
+  clusters.push(cluster);
+  return cluster;
 };
 
-const prepareStockade = (portBase: number, { ca, admin, nodes }: ClusterFile) => {
-  const password = readFileSync(admin.passwordFile, 'utf8').trim();
-  const pids = nodes.map(({ pid }) => pid);
-  return prepare(portBase, ca, password, pids);
+const prepareStockade = ({ portBase, password, file }: Cluster) => {
+  const pids = file.nodes.map(({ pid }) => pid);
+  return prepare(portBase, file.ca, password, pids);
 };
 
 export const startRqlite = async (program: string, directory: string): Promise<BenchCluster> => {

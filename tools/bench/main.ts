@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Option, program } from 'commander';
-import { type ClusterFile, removeDirectory } from '#test/e2e/support/cluster.ts';
 import { buildOfCommit } from '#test/e2e/support/old-release.ts';
-import { killAndWait } from '#test/e2e/support/run-node.ts';
+import { removeDirectory } from '#test/harness/files.ts';
+import type { ClusterFile } from '#test/harness/up.ts';
 import { currentPrograms } from '../bundle.mjs';
 import { root } from '../launcher/find-node.mjs';
 import {
@@ -26,7 +26,7 @@ import {
 } from './application.ts';
 import { type Bar, chartOf } from './chart.ts';
 import { type ClientOptions, compareClients } from './clients.ts';
-import { type BenchCluster, servers, startRqlite, startStockade } from './clusters.ts';
+import { type BenchCluster, startRqlite, startStockade, stopServers } from './clusters.ts';
 import { type ImportOptions, imports } from './imports.ts';
 import { migrations } from './migrations.ts';
 import { copyWithProbe, type ProbeOptions, takeReports } from './probe.ts';
@@ -488,6 +488,6 @@ program
 try {
   await program.parseAsync();
 } finally {
-  await Promise.all(servers.map((server) => killAndWait(server, 'SIGTERM')));
+  await stopServers();
   removeDirectory(directory);
 }

@@ -1,15 +1,14 @@
 // What it costs three nodes to load, back up and recover a large database, with a store in a
 // directory. Meanwhile a client writes up to ten times a second.
-import assert from 'node:assert/strict';
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { report } from '#base/command-line/process-io.ts';
-import { runtimeEnvironment, runtimeOptions, smallYoungGeneration } from '#base/ipc/child.ts';
-import { Cluster, removeDirectory } from '#test/e2e/support/cluster.ts';
-import { runtimeOf } from '#test/e2e/support/old-release.ts';
-import { killAndWait } from '#test/e2e/support/run-node.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { asInProduction } from '#test/harness/command.ts';
+import { removeDirectory } from '#test/harness/files.ts';
+import type { ClusterNode } from '#test/harness/node.ts';
 import { measureCommand } from './measure-command.ts';
 import { cpuMicrosecondsOf, diskBytesOf, memoryMiBOf } from './process-tree.ts';
 import { elapsedMs } from './timing.ts';
@@ -51,47 +50,38 @@ export const createDatabase = (path: string, megabytes: number): void => {
   execFileSync('sqlite3', [path, `${visits}; ${createMarks}`]);
 };
 
-/** Three nodes that run as under systemd. Their logs go to standard error. */
-class Nodes implements AsyncDisposable {
+/** Measures operations on three nodes that run as under systemd, and log to standard error. */
+class Recovery implements AsyncDisposable {
   readonly cluster: Cluster;
-  readonly #options: RecoveryOptions;
-  readonly #running = new Map<number, ChildProcess>();
+  readonly #program: string;
 
-  private constructor(cluster: Cluster, options: RecoveryOptions) {
+  private constructor(cluster: Cluster, program: string) {
     this.cluster = cluster;
-    this.#options = options;
+    this.#program = program;
   }
 
-  static async prepare(options: RecoveryOptions): Promise<Nodes> {
-    const store = join(options.directory, 'store.json');
+  static async prepare({ directory, program, memoryMiB }: RecoveryOptions): Promise<Recovery> {
+    const store = join(directory, 'store.json');
     const auto = { store, interval: '6h', drillInterval: 'off', rebuild: true };
-    const cluster = await Cluster.withoutNodes(all.length, `backup: ${JSON.stringify({ auto })}\n`);
-    return new Nodes(cluster, options);
+    const cluster = await Cluster.withoutNodes(
+      all.length,
+      `backup: ${JSON.stringify({ auto })}\n`,
+      {
+        runLaunch: { ...asInProduction, program, output: process.stderr.fd },
+        settings: memoryMiB === undefined ? [] : [`--node.memoryBytes=${memoryMiB * 2 ** 20}`],
+      },
+    );
+    return new Recovery(cluster, program);
   }
 
-  start(some: readonly number[], ...flags: readonly string[]): void {
-    const { program, memoryMiB } = this.#options;
-    const budget = memoryMiB === undefined ? [] : [`--node.memoryBytes=${memoryMiB * 2 ** 20}`];
-    const env = { PATH: '/usr/bin:/bin', ...runtimeEnvironment };
-    for (const at of some) {
-      const run = ['run', '--config', this.cluster.file.nodes[at]?.config ?? '', ...budget];
-      const args = [...runtimeOptions, smallYoungGeneration, program, ...run, ...flags];
-      this.#running.set(at, spawn(runtimeOf(program), args, { stdio: ['ignore', 2, 2], env }));
-    }
-  }
-
-  async kill(some: readonly number[]): Promise<void> {
-    for (const at of some) {
-      const child = this.#running.get(at);
-      this.#running.delete(at);
-      if (child !== undefined) await killAndWait(child, 'SIGKILL');
-    }
+  get nodes(): readonly ClusterNode[] {
+    return all.map((at) => this.cluster.node(at));
   }
 
   /** Restarts all nodes with other settings, and waits until they take writes. */
   async restart(...flags: readonly string[]): Promise<void> {
-    await this.kill(all);
-    this.start(all, ...flags);
+    for (const node of this.nodes) await node.kill();
+    for (const node of this.nodes) node.start(...flags);
     await this.mark();
   }
 
@@ -99,7 +89,8 @@ class Nodes implements AsyncDisposable {
   async until(some: readonly number[], path: string, pattern: RegExp, sql?: string) {
     const signal = AbortSignal.timeout(waitMsMax);
     const options = sql === undefined ? {} : { body: JSON.stringify([sql]) };
-    while (this.#running.values().every(({ exitCode }) => exitCode === null)) {
+    for (;;) {
+      for (const node of this.nodes) node.requireNoExit();
       for (const at of some) {
         const response = await this.cluster.request(at, path, options).catch(() => undefined);
         const match = response?.status === 200 ? pattern.exec(response.text) : null;
@@ -107,7 +98,6 @@ class Nodes implements AsyncDisposable {
       }
       await delay(pollMs, undefined, { signal });
     }
-    return assert.fail('a node has exited');
   }
 
   /** Returns the index of the write. */
@@ -136,15 +126,14 @@ class Nodes implements AsyncDisposable {
   }
 
   async command(...args: readonly string[]): Promise<void> {
-    await measureCommand([this.#options.program, ...args, `--data=${this.cluster.directory}`]);
+    await measureCommand([this.#program, ...args, `--data=${this.cluster.directory}`]);
   }
 
   async measure(name: string, work: () => Promise<unknown>): Promise<RecoveryCost> {
     report(name);
     const peak = { diskBytes: 0, memoryMiB: 0 };
     using _sampler = setInterval(() => {
-      for (const [at, { pid = 0 }] of this.#running) {
-        const data = this.cluster.file.nodes[at]?.data ?? '';
+      for (const { pid, data } of this.nodes.filter((node) => node.pid !== 0)) {
         peak.diskBytes = Math.max(peak.diskBytes, diskBytesOf([pid], data));
         peak.memoryMiB = Math.max(peak.memoryMiB, memoryMiBOf([pid]));
       }
@@ -171,9 +160,8 @@ class Nodes implements AsyncDisposable {
     return longestMs;
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.kill(all);
-    await this.cluster.remove();
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.cluster.remove();
   }
 }
 
@@ -185,62 +173,60 @@ export const measureRecovery = async (options: RecoveryOptions): Promise<Recover
   const store = JSON.stringify({ type: 'directory', path: 'store' });
   writeFileSync(join(directory, 'store.json'), store, { mode: 0o600 });
   const costs = await measureFirstCluster(options);
-  await using nodes = await Nodes.prepare(options);
-  const rebuild = async (): Promise<void> => {
-    nodes.start(all);
-    await nodes.mark();
-  };
-  costs.push(await nodes.measure('Rebuilding', rebuild));
-  await nodes.kill(all);
+  await using recovery = await Recovery.prepare(options);
+  costs.push(await recovery.measure('Rebuilding', () => recovery.restart()));
+  await recovery.cluster.stop('SIGKILL');
   removeDirectory(directory);
   return costs;
 };
 
 const measureFirstCluster = async (options: RecoveryOptions): Promise<RecoveryCost[]> => {
-  await using nodes = await Nodes.prepare(options);
-  nodes.start(all);
-  await nodes.write(createMarks);
-  const load = await nodes.measure('Loading the file', async () => {
-    await nodes.command('restore', options.database, '--force');
-    await nodes.mark();
+  await using recovery = await Recovery.prepare(options);
+  for (const node of recovery.nodes) node.start();
+  await recovery.write(createMarks);
+  const load = await recovery.measure('Loading the file', async () => {
+    await recovery.command('restore', options.database, '--force');
+    await recovery.mark();
   });
-  await nodes.untilBackup();
+  await recovery.untilBackup();
 
-  await nodes.restart('--backup.auto.interval=1s');
-  const backup = await nodes.measure('A scheduled backup', () => nodes.untilBackup());
+  await recovery.restart('--backup.auto.interval=1s');
+  const backup = await recovery.measure('A scheduled backup', () => recovery.untilBackup());
 
-  await nodes.restart('--backup.auto.drillInterval=1s');
-  const drill = await nodes.measure('A drill', () =>
-    nodes.until(all, '/status?key=backups.drill.last_success', /"seconds"/),
+  await recovery.restart('--backup.auto.drillInterval=1s');
+  const drill = await recovery.measure('A drill', () =>
+    recovery.until(all, '/status?key=backups.drill.last_success', /"seconds"/),
   );
 
-  await nodes.restart();
-  const index = await nodes.write('UPDATE visit SET price = -1 WHERE id <= 1000');
-  await nodes.untilArchived();
+  await recovery.restart();
+  const index = await recovery.write('UPDATE visit SET price = -1 WHERE id <= 1000');
+  await recovery.untilArchived();
   const script = `--output=${join(options.directory, 'undo.sql')}`;
-  const undo = await nodes.measure('An undo', () => nodes.command('undo', `${index}`, script));
+  const undo = await recovery.measure('An undo', () =>
+    recovery.command('undo', `${index}`, script),
+  );
 
-  const replace = await measureReplacement(nodes);
-  await nodes.untilArchived();
+  const replace = await measureReplacement(recovery);
+  await recovery.untilArchived();
   return [load, backup, drill, undo, replace];
 };
 
 /** A node whose entries have been discarded needs a snapshot, as a new one does. */
-const measureReplacement = async (nodes: Nodes): Promise<RecoveryCost> => {
-  const { at: leader } = await nodes.cluster.waitForLeader();
+const measureReplacement = async (recovery: Recovery): Promise<RecoveryCost> => {
+  const { at: leader } = await recovery.cluster.waitForLeader();
   const replaced = leader === 2 ? 1 : 2;
   const others = all.filter((at) => at !== replaced);
-  await nodes.kill([replaced]);
-  const missedIndex = await nodes.write('REPLACE INTO mark VALUES (1)');
+  await recovery.cluster.node(replaced).kill();
+  const missedIndex = await recovery.write('REPLACE INTO mark VALUES (1)');
   const compactedPath = '/status?key=store.raft.last_snapshot_index';
   for (let compactedIndex = 0; compactedIndex <= missedIndex; ) {
-    await nodes.mark(others);
-    await nodes.untilArchived();
-    await nodes.cluster.request(leader, '/snapshot?trailing_logs=1', { method: 'POST' });
-    compactedIndex = Number((await nodes.until([leader], compactedPath, /\d+/))[0]);
+    await recovery.mark(others);
+    await recovery.untilArchived();
+    await recovery.cluster.request(leader, '/snapshot?trailing_logs=1', { method: 'POST' });
+    compactedIndex = Number((await recovery.until([leader], compactedPath, /\d+/))[0]);
   }
-  return nodes.measure('Replacing a node', async () => {
-    nodes.start([replaced]);
-    await nodes.mark();
+  return recovery.measure('Replacing a node', async () => {
+    recovery.cluster.node(replaced).start();
+    await recovery.mark();
   });
 };

@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import { idOfToken } from '#security/auth/credentials.ts';
 import { hashPassword } from '#security/auth/hash-password.ts';
+import { compactLog } from '#test/e2e/support/writes.ts';
 import { type Cluster, waitUntilReady } from '#test/harness/cluster.ts';
 import { type RunningCommand, stockade } from '#test/harness/command.ts';
 import { prepareEmptyCluster, runThree } from '#test/harness/join.ts';
@@ -16,7 +16,6 @@ const password = 'a password of the tests';
 const hash = hashPassword(password, 10);
 const basic = (name: string): string => `Basic ${btoa(`${name}:${password}`)}`;
 const entry = (username: string) => ({ username, password: hash, perms: ['query'] });
-const settings = ['--raft.electionMs', '2000'];
 
 let cluster: Cluster;
 let nodes: RunningCommand[] = [];
@@ -41,7 +40,7 @@ const readStatus = (at: number, authorization: string): Promise<number> =>
   );
 
 const start = (at: number, ...flags: string[]): void => {
-  nodes[at] = cluster.node(at).start(...settings, ...flags);
+  nodes[at] = cluster.node(at).start(...flags);
 };
 
 const waitForAlarm = (at: number, name: string, isRaised: boolean) =>
@@ -52,7 +51,7 @@ const waitForAlarm = (at: number, name: string, isRaised: boolean) =>
 
 before(async () => {
   cluster = await prepareEmptyCluster();
-  nodes = await runThree(cluster, ...settings);
+  nodes = await runThree(cluster);
   await waitUntilReady(cluster, 0, 1, 2);
 });
 after(() => cluster.remove());
@@ -178,14 +177,8 @@ test('USR-01 users survive a load, and reach a node through a snapshot', async (
     const result = await stockade([...args, '--server', cluster.node(0).directory]);
     assert.equal(result.code, 0, result.stderr);
   }
-  // The leader keeps the log for a follower until it has been silent for two election timeouts.
-  await eventually('n3 counts as inactive', async () => {
-    const client = await openAdminClient(cluster.node(0).data);
-    const { members } = await client.node.status().finally(() => client.close());
-    return (members[2]?.silentMs ?? 0) > 8000;
-  });
-  for (const at of [0, 1])
-    assert.ok((await cluster.request(at, '/snapshot?trailing_logs=1', { body: '' })).status < 300);
+  // Either may lead when the node returns.
+  for (const at of [0, 1]) await compactLog(cluster, at);
   start(2);
   await waitUntilReady(cluster, 2);
   assert.equal(await readStatus(2, basic('u0')), 401);

@@ -12,7 +12,7 @@ const distributionMs = 90_000;
 test('with auth.source=file, users_differ waits for the file to arrive, but not forever', async (t) => {
   const cluster = await prepareEmptyCluster();
   t.after(() => cluster.remove());
-  await runThree(cluster, '--raft.electionMs', '2000', '--auth.source', 'file');
+  await runThree(cluster, '--auth.source', 'file');
   const authPath = (at: number): string => cluster.node(at).pathOf('auth.json');
   const hasAlarm = async (): Promise<boolean> =>
     (await cluster.request(1, '/status')).text.includes('users_differ');

@@ -16,7 +16,7 @@ test('a cluster rebuilds itself from S3', requires('age', 'weed'), async (t) => 
   t.after(() => nodes.remove());
   const settings = [
     ...['--backup.auto.store', storeFile, '--backup.auto.interval', '1h'],
-    ...['--backup.auto.rebuild=true', '--raft.electionMs', '3000'],
+    '--backup.auto.rebuild=true',
   ];
   const voters = [0, 1, 2];
   let running: RunningCommand[] = [];

@@ -15,8 +15,10 @@ import { families } from '#base/telemetry/families.ts';
 import { bcryptCostMin } from '#security/auth/credentials.ts';
 import { hashPassword } from '#security/auth/hash-password.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { Cluster, eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 import { newUser, setUsers } from '#test/e2e/support/token-users.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { freePortBase } from '#test/harness/ports.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { issueUser } from '#test/security/tls/test-pki.ts';
 
 const prometheus = '/usr/bin/prometheus';
@@ -34,7 +36,7 @@ const prometheusConfigPath = fileURLToPath(
 let cluster: Cluster;
 
 before(async () => {
-  cluster = await Cluster.startSteady();
+  cluster = await Cluster.start();
   await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
 });
 after(() => cluster.remove());
@@ -44,6 +46,9 @@ const samplesOf = (text: string, name: string): readonly string[] =>
 
 const metricValue = (text: string, sample: string): number =>
   Number(new RegExp(`^${sample.replace(/[{}]/g, '\\$&')} (\\S+)$`, 'm').exec(text)?.[1] ?? 'NaN');
+
+const leads = (text: string): boolean =>
+  metricValue(text, 'stockade_raft_role{role="leader"}') === 1;
 
 /** Makes a connection without TLS. */
 const connectWithoutTls = (port: number): Promise<unknown> =>
@@ -66,11 +71,12 @@ test('a node reports every metric family, except those for events that have not 
   const before = handshakes((await cluster.request(leader, '/metrics')).text);
   for (const { url } of cluster.file.nodes) await connectWithoutTls(Number(new URL(url).port));
   const text = await eventually('writer and API server have reported their metrics', async () => {
+    await cluster.transferTo(leader);
     const { text: output } = await cluster.request(leader, '/metrics');
     const isReported = metricValue(output, 'stockade_writer_batch_duration_seconds_count') > 0;
     // A stalled machine may have raised a temporary alarm.
     const hasNoAlarms = samplesOf(output, 'stockade_alarm').length === 0;
-    return isReported && hasNoAlarms && handshakes(output) > before && output;
+    return leads(output) && isReported && hasNoAlarms && handshakes(output) > before && output;
   });
   const withoutSamples = Object.entries(families).filter(([name, { type }]) => {
     const sample = type === 'histogram' ? `${name}_count` : name;
@@ -99,7 +105,12 @@ test('a node reports every metric family, except those for events that have not 
       kind,
     );
   }
-  const other = (await cluster.request((leader + 1) % 3, '/metrics')).text;
+  const other = await eventually('a node that does not lead has reported', async () => {
+    const { text: output } = await cluster.request((leader + 1) % 3, '/metrics');
+    if (!leads(output)) return output;
+    await cluster.transferTo(leader);
+    return undefined;
+  });
   assert.equal(samplesOf(other, 'stockade_raft_follower_lag_entries').length, 0);
 });
 

@@ -8,8 +8,9 @@ import { readNodeConfig } from '#cli/node-config.ts';
 import { bootstrapFileName } from '#config/data-directory/identity-file.ts';
 import { openStartingSocket } from '#server/admin/starting-socket.ts';
 import { prepareNode } from '#test/e2e/lifecycle/prepared-node.ts';
-import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { RunningCommand, stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 let cluster: Cluster;
 /** Has the cluster as ./stockade-data, as after `npm start`. */
@@ -94,7 +95,7 @@ test('the earlier default of each command still wins, unless the variable is set
 });
 
 test('while the first node of a cluster starts, commands ask another', async (t) => {
-  const three = await Cluster.startSteady();
+  const three = await Cluster.start();
   t.after(() => three.remove());
   const first = three.file.nodes[0] ?? assert.fail();
   // The node will wait for this address to exist, and so stay in its start.
@@ -111,7 +112,7 @@ test('while the first node of a cluster starts, commands ask another', async (t)
   await using _starting = await openStartingSocket(readNodeConfig(config).node, systemFiles);
   assert.match((await stockade(['nodes', '--data', config])).stderr, /not finished starting/);
   assert.equal(await succeed(['shell', 'SELECT 7', '--data', three.directory], '/'), '7\n');
-  assert.match(await succeed(['nodes', '--data', three.directory], '/'), /n2.*leader/);
+  assert.match(await succeed(['nodes', '--data', three.directory], '/'), /^n[23] .*leader/m);
 });
 
 test('a node that waits for its bootstrap says so', async (t) => {

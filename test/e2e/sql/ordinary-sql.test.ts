@@ -5,14 +5,10 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { after, before, test } from 'node:test';
-import {
-  Cluster,
-  eventually,
-  retryUntilReady,
-  steadyElectionMs,
-} from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
-import { addUsers, login } from '#test/e2e/support/writes.ts';
+import { addUsers, contentHashes, login } from '#test/e2e/support/writes.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { RunningCommand } from '#test/harness/command.ts';
+import { retryUntilReady } from '#test/harness/retry.ts';
 
 let cluster: Cluster;
 
@@ -36,9 +32,7 @@ const column = async (sql: string): Promise<readonly unknown[]> => {
 };
 
 before(async () => {
-  cluster = await Cluster.startWith(
-    `raft: { electionMs: ${steadyElectionMs} }\ndb: { foreignKeys: true }\n`,
-  );
+  cluster = await Cluster.startWith('db: { foreignKeys: true }\n');
   await addUsers(cluster, [{ username: 'app', perms: ['query', 'execute', 'vacuum'] }]);
 });
 after(() => cluster.remove());
@@ -197,20 +191,11 @@ test('a column is redefined through sqlite_schema', async () => {
   assert.deepEqual(await column('SELECT content FROM event'), ['1']);
 });
 
-/** The content hashes, once this many nodes have reported. */
-const digestsOf = (count: number): Promise<readonly string[]> =>
-  eventually('all nodes report their content hash', async () => {
-    const { json } = await cluster.request(0, '/consistency?timeout=30s', { method: 'POST' });
-    const { content } = json as { content?: { nodes: readonly { digest: string }[] } | null };
-    const digests = content?.nodes.map(({ digest }) => digest).filter((one) => one !== '') ?? [];
-    return digests.length === count && digests;
-  });
-
 test('the replicas match, including after a restart and on a node that joins later', async (t) => {
-  const digests = [...(await digestsOf(3))];
+  const digests = [...(await contentHashes(cluster, 3))];
   await cluster.stop();
   cluster = await Cluster.resume(cluster.directory, cluster.portBase, 3);
-  digests.push(...(await digestsOf(3)));
+  digests.push(...(await contentHashes(cluster, 3)));
 
   const start = (...args: readonly string[]): RunningCommand => {
     const command = new RunningCommand(args);
@@ -230,7 +215,7 @@ test('the replicas match, including after a restart and on a node that joins lat
   const ports = [`--http-port=${portBase + 30}`, `--peer-port=${portBase + 31}`];
   const joining = start('join', token, '--data', join(directory, '..', 'n4'), ...ports);
   await joining.waitForOutput(/is a member/);
-  digests.push(...(await digestsOf(4)));
+  digests.push(...(await contentHashes(cluster, 4)));
   assert.equal(new Set(digests).size, 1);
   assert.deepEqual(await cluster.query(3, 'PRAGMA user_version', 'none'), [[7]]);
   assert.deepEqual(await cluster.query(3, 'PRAGMA integrity_check', 'none'), [['ok']]);

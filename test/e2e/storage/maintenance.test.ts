@@ -4,8 +4,9 @@ import { basename, dirname } from 'node:path';
 import { test } from 'node:test';
 import { systemFiles } from '#base/io/file-system.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 /** The filled database has about 800,000 bytes. */
 const compactBytes = 200_000;
@@ -20,12 +21,10 @@ const metricValue = (text: string, name: string): number =>
   Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(text)?.[1] ?? Number.NaN);
 
 test('three nodes run VACUUM and ANALYZE at the same entries and stay identical', async (t) => {
-  // Only the leader is configured for maintenance. The others learn of it from the log.
-  const steady = `raft:\n  electionMs: ${steadyElectionMs}\n`;
+  // Only the first node, which is made the leader, is configured for maintenance. The others learn
+  // of it from the log.
   const maintained = 'db:\n  autoVacuum: 3s\n  autoOptimize: 3s\n';
-  const cluster = await Cluster.startEdited(
-    (text, at) => text + steady + (at === 0 ? maintained : ''),
-  );
+  const cluster = await Cluster.startEdited((text, at) => text + (at === 0 ? maintained : ''));
   t.after(() => cluster.remove());
   await cluster.execute(0, ['CREATE TABLE t(a, b)', 'CREATE INDEX t_a ON t(a)']);
   // Send literal data: on a stalled machine, generating it in SQL could exceed the time limit.

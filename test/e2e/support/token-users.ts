@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { cryptoRandom } from '#base/io/random.ts';
 import { newToken } from '#security/auth/credentials.ts';
-import { Cluster, steadyElectionMs } from './cluster.ts';
+import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
 
 /** An entry of the auth file. */
 export interface UserEntry {
@@ -42,15 +42,14 @@ export const endless =
   'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';
 
 /** Starts a cluster in which no statement reaches the server's time limits during a test. */
-export const startPatientCluster = (nodes: number, settings = ''): Promise<Cluster> =>
-  Cluster.startWith(
-    `raft: { electionMs: ${steadyElectionMs} }
-compat: { plaintextPasswords: true }
+export const startPatientCluster = (nodes: number, settings = ''): Promise<Cluster> => {
+  // An election would end the running statements too.
+  const steady = nodes > 1 ? `raft: { electionMs: ${steadyElectionMs} }\n` : '';
+  const patient = `compat: { plaintextPasswords: true }
 db: { statementDeadlineMs: 600000, writeTimeoutMs: 600000, transactionBlockMs: 120000 }
-${settings}`,
-    [],
-    nodes,
-  );
+`;
+  return Cluster.startWith(steady + patient + settings, [], nodes);
+};
 
 /** Replaces all users but the administrator, and returns when every node has them. */
 export const setUsers = async (cluster: Cluster, users: readonly UserEntry[]): Promise<void> => {

@@ -24,6 +24,7 @@ const node = (cwd: string, ...args: readonly string[]) =>
 before(async () => {
   await Promise.all([installWithPrisma(), install(example)]);
   // The budget that the manual names for small applications, for each of three nodes.
+  // An election would abort a transaction, which the unchanged clients do not repeat.
   cluster = await Cluster.startSteady([`--memory-bytes=${3 * 512 * 2 ** 20}`]);
   const urls = cluster.file.nodes.map(({ url }) => url);
   const follower = ((await cluster.waitForLeader()).at + 1) % urls.length;

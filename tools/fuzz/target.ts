@@ -77,6 +77,7 @@ export class Target {
   }
 
   static async start(nodes: number, budgetMiB: number): Promise<Target> {
+    // The attacks are aimed at a follower, and a stall of the machine must not make it lead.
     const settings = `raft: { electionMs: ${steadyElectionMs} }
 compat: { plaintextPasswords: true }
 `;

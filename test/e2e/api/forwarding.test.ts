@@ -15,6 +15,7 @@ import { rqliteJsChecks } from './rqlite-js-checks.ts';
 let cluster: Cluster;
 
 before(async () => {
+  // The tests assert that their follower stays one.
   cluster = await Cluster.startSteady();
 });
 after(() => cluster.remove());

@@ -29,6 +29,7 @@ let leader: number;
 let follower: number;
 
 before(async () => {
+  // An election would end the open reads, and a large result must not cause one.
   cluster = await Cluster.startWith(
     `raft: { electionMs: ${steadyElectionMs} }
 compat: { plaintextPasswords: true }

@@ -25,6 +25,7 @@ test('the archive through outages of its store and a recovery', async (t) => {
   const [path, storeFile] = [join(directory, 'store'), join(directory, 'store.json')];
   mkdirSync(path);
   writeFileSync(storeFile, JSON.stringify({ type: 'directory', path }));
+  // An election would change the entries and the timelines that the steps count.
   const cluster = await Cluster.startWith(
     `backup:\n  auto:\n    store: '${storeFile}'\n    interval: 1h\n` +
       `raft:\n  electionMs: ${steadyElectionMs}\n` +

@@ -23,6 +23,7 @@ test('a cluster with an archive', async (t) => {
   const [path, storeFile] = [join(directory, 'store'), join(directory, 'store.json')];
   mkdirSync(path);
   writeFileSync(storeFile, JSON.stringify({ type: 'directory', path }));
+  // An election would add an entry while the test shows that nothing is stored.
   const cluster = await Cluster.startWith(
     `backup:\n  auto:\n    store: '${storeFile}'\n    interval: 1h\n    drillInterval: 5s\n` +
       `raft:\n  electionMs: ${steadyElectionMs}\n`,

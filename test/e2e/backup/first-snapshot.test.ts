@@ -77,6 +77,7 @@ const prepare = async (t: TestContext, source: Source, count = 3) => {
   lost.write(["INSERT INTO birds VALUES('wren')"]);
   await lost.archive();
   const rebuild = ['--backup.auto.interval=1h', '--backup.auto.rebuild=true'];
+  // An election would add syncs, which would be taken for the steps.
   const settings = [
     ...bootstrapOptions(nodes),
     `--raft.electionMs=${steadyElectionMs}`,

@@ -47,6 +47,7 @@ const earlierUsers = Array.from({ length: 8 }, (_, at) =>
 
 /** Three nodes that run as under systemd, archive to `store`, and start from it. */
 const startNodes = async (t: TestContext, store: string, running: ChildProcess[]) => {
+  // An election would fail an upload or a download, which is not repeated.
   const cluster = await Cluster.withoutNodes(
     3,
     `raft: { electionMs: ${steadyElectionMs} }

@@ -27,6 +27,7 @@ let cluster: Cluster;
 let follower: number;
 
 before(async () => {
+  // An election would leave the outcome of a load unknown.
   cluster = await Cluster.startWith(
     `raft:\n  electionMs: ${steadyElectionMs}\ndb:\n  foreignKeys: true\n`,
   );

@@ -18,6 +18,7 @@ const assertConsoleShowsUnknown = async (cluster: Cluster): Promise<void> => {
 };
 
 const run = async (t: TestContext, storeFile: string): Promise<void> => {
+  // The voter without a store must stay the leader for a minute.
   const raft = `raft:\n  electionMs: ${2 * steadyElectionMs}\n`;
   const backup = `backup:\n  auto:\n    store: '${storeFile}'\n    interval: 1h\n`;
   const cluster = await Cluster.startEdited((text, at) => text + raft + (at < 2 ? backup : ''));

@@ -104,6 +104,7 @@ before(async () => {
   const programs = process.env['STOCKADE_TEST_PROGRAMS'] ?? (await currentPrograms());
   build = mkdtempSync(join(import.meta.dirname, '../../../build/probed-'));
   const program = copyWithProbe(programs, build, { isRepeatable: true });
+  // Heartbeats and elections allocate too, which is noise in the measurement.
   const settings = `raft:\n  electionMs: ${steadyElectionMs}\n  heartbeatMs: 400\n`;
   cluster = await Cluster.startWith(settings, [], 3, program);
   await cluster.execute(0, tablesOf(rows));

@@ -7,6 +7,7 @@ import { childOf } from '#test/e2e/support/process-tree.ts';
 import { killPid } from '#test/e2e/support/run-node.ts';
 
 test('a leader whose API servers keep exiting hands over, unless all others have that fault', async (t) => {
+  // Each change of the leader must be a handover, and the last leader must stay.
   const cluster = await Cluster.startSteady();
   /** The number of kills, for each node under attack. */
   const kills = new Map<number, number>();

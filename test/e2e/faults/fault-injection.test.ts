@@ -8,6 +8,7 @@ import { FaultyCluster, needsFileFaults, waitForMatch } from '#test/e2e/support/
 import { writerPid } from '#test/e2e/support/writes.ts';
 
 test('a follower with a slow disk or link', needsFileFaults, async (t) => {
+  // The faults strike the links of one leader.
   const faulty = await FaultyCluster.prepare(3, `raft:\n  electionMs: ${steadyElectionMs}\n`);
   t.after(() => faulty.remove());
   await faulty.start();

@@ -18,6 +18,7 @@ import { eventually } from '#test/harness/wait.ts';
 import { fillDisk, mountSmallDisk } from '#test/support/small-disk.ts';
 
 const mib = 1024 * 1024;
+// The tests count terms, so only the ranking may change the leader.
 const steady = `raft:\n  electionMs: ${steadyElectionMs}\n`;
 
 /** Repeats `check` for as long as the ranking takes to act on a fault, `rounds` times over. */

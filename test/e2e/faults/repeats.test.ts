@@ -159,6 +159,7 @@ test(
   'the previous release replays repeated writes, and as the leader gets none',
   needsRelease,
   async (t) => {
+    // The response depends on which release leads.
     const cluster = await Cluster.startSteady(['--no-restart']);
     t.after(() => cluster.remove());
     await cluster.transferTo(0);

@@ -89,6 +89,7 @@ const startShop = async (t: TestContext, disk: string): Promise<Cluster> => {
   writeFileSync(join(disk, 'store', 'stockade-store'), '');
   writeFileSync(join(disk, 'store.json'), '{"type":"directory","path":"store"}', { mode: 0o600 });
   writeFileSync(join(disk, 'sink.pem'), sink.ca);
+  // This cluster must fire no alert, also none about its leader.
   const settings = `raft: { electionMs: ${steadyElectionMs} }
 cdc: { enabled: true, endpoint: "${sink.url}", tls: { ca: ${disk}/sink.pem } }
 backup: { auto: { store: ${disk}/store.json, interval: 6h } }

@@ -45,6 +45,7 @@ interface Call {
 
 test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), async (t) => {
   await install(clients);
+  // No call may fail, but an unplanned election would fail an open transaction.
   const cluster = await Cluster.startEdited(
     (text) =>
       `${behindBalancer(text)}raft:\n  electionMs: ${isFullSize ? 600 : steadyElectionMs}\n`,

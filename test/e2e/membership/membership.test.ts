@@ -8,6 +8,7 @@ import { RunningCommand } from '#test/e2e/support/running-command.ts';
 let cluster: Cluster;
 
 before(async () => {
+  // A test asserts that a removed node causes no election.
   cluster = await Cluster.startSteady(['--no-restart']);
   await cluster.execute(0, ['CREATE TABLE t (a)', 'INSERT INTO t VALUES (1)']);
 });

@@ -85,6 +85,7 @@ class Clients {
 
 test('stored values survive an upgrade of SQLite', async (t) => {
   const programs = { older: programWithOlderSqlite(temporaryDirectory(t)), newer: stockadeProgram };
+  // The steps choose which build leads, also while its only follower restarts.
   const cluster = await Cluster.withoutNodes(3, `raft: { electionMs: ${steadyElectionMs} }\n`);
   t.after(() => cluster.remove());
   const clients = new Clients(cluster);

@@ -26,6 +26,7 @@ interface Content {
 }
 
 const all = [0, 1, 2] as const;
+// The result of a check depends on whether the damaged node leads.
 const steady = `raft:\n  electionMs: ${steadyElectionMs}\n`;
 
 /** Three nodes, of which the first leads. */

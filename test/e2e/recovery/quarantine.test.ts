@@ -67,6 +67,7 @@ const editDatabase = (data: string, sql: string): void => {
 };
 
 test('CONSISTENCY: an externally modified replica is detected, quarantined and repaired', async (t) => {
+  // The result of a check depends on whether the modified node leads.
   const cluster = await Cluster.startSteady(['--no-restart']);
   t.after(() => cluster.remove());
   await cluster.execute(0, [

@@ -28,6 +28,7 @@ let cluster: Cluster;
 let third: RunningCommand | undefined;
 
 before(async () => {
+  // A long election timeout tells an eviction from an election.
   cluster = await Cluster.startSteady(['--no-restart']);
   await cluster.execute(0, ['CREATE TABLE t (a)']);
 });

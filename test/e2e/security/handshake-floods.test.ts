@@ -28,6 +28,7 @@ let admit: RunningCommand;
 let leader: Leadership;
 
 before(async () => {
+  // Any election fails the test, so only the full size, on an idle machine, has the default.
   const settings = isFullSize ? '' : `raft: { electionMs: ${steadyElectionMs} }\n`;
   cluster = await Cluster.startWith(settings, [`--memory-bytes=${3 * 512 * 2 ** 20}`]);
   await cluster.execute(0, ['CREATE TABLE t (a)']);

@@ -46,7 +46,7 @@ interface Credential {
   readonly headers?: Readonly<Record<string, string>>;
 }
 
-// No transaction ends by itself during a test.
+// No transaction ends by itself during a test, nor by an election.
 const settings = `raft: { electionMs: ${steadyElectionMs} }
 db: { transactionIdleMs: 120000, transactionTotalMs: 120000, transactionBlockMs: 120000 }
 http.certificateUser: cn

@@ -13,6 +13,7 @@ process.umask(0o077);
 
 const needsRelease = requiresCommit(releaseWithCascadingDrop);
 
+// The response depends on which release leads.
 const settings = `raft: { electionMs: ${steadyElectionMs} }\n`;
 const schema = `CREATE TABLE p(id PRIMARY KEY); CREATE TABLE t(a, p REFERENCES p ON DELETE CASCADE);
   INSERT INTO p VALUES (1); INSERT INTO t VALUES ('child', 1), ('other', NULL)`;

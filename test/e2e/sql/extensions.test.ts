@@ -35,6 +35,7 @@ const searches = [
 ];
 
 test('vectors and extensions in a cluster', async (t) => {
+  // The steps choose whether the node with the extension, or the one that crashes, leads.
   const cluster = await Cluster.withoutNodes(3, `raft: { electionMs: ${steadyElectionMs} }\n`);
   t.after(() => cluster.remove());
   const configOf = (at: number): string => cluster.node(at).config;

@@ -13,6 +13,7 @@ let cluster: Cluster;
 let leader = 0;
 
 before(async () => {
+  // A test asserts that an endless write causes no election.
   cluster = await Cluster.startWith(
     `raft.electionMs: ${steadyElectionMs}\ndb.transactionBlockMs: 100\n`,
   );

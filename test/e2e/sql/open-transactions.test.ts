@@ -11,6 +11,7 @@ import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { endless, newUser, setUsers } from '#test/e2e/support/token-users.ts';
 
+// Only `kill` may end a transaction: no time limit, and no election.
 const settings = `raft: { electionMs: ${steadyElectionMs} }
 compat: { plaintextPasswords: true }
 db: { writeTimeoutMs: 600000, transactionBlockMs: 120000, transactionIdleMs: 600000 }

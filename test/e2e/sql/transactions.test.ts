@@ -12,6 +12,7 @@ import { assertReplicasMatch, writerPid } from '#test/e2e/support/writes.ts';
 let cluster: Cluster;
 
 before(async () => {
+  // An election aborts open transactions, and several tests assert that none is aborted.
   cluster = await Cluster.startSteady();
   await cluster.execute(0, [
     'CREATE TABLE account(id INTEGER PRIMARY KEY, cents INTEGER NOT NULL CHECK (cents >= 0))',

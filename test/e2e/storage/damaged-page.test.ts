@@ -29,6 +29,7 @@ const forgetRepair = (data: string): void => {
 };
 
 test('a replica with a damaged page', async (t) => {
+  // The steps choose whether the damaged node leads.
   const cluster = await Cluster.startSteady(['--no-restart']);
   t.after(() => cluster.remove());
   const { at: leader } = await cluster.waitForLeader();

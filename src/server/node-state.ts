@@ -190,8 +190,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
       quarantined: checker.refusesReads,
       catchingUp: this.isCatchingUp || this.#isLoading,
       generation: supervisor.installCount,
-      transactionBatons: members.allHave('transaction-batons'),
-      // Not `allHave`: a member that is down must not stop repeats, which are needed just then.
+      // A member that is down must not stop repeats, which are needed just then.
       repeatableWrites: !members.anyLacks('repeatable-writes'),
       history: this.#historyAt(members.latest.record, term),
     };

@@ -207,13 +207,6 @@ export class Members extends EventEmitter<MemberEvents> {
     return name === this.#self ? abilities : (this.#abilities.get(name) ?? []);
   }
 
-  /** Whether every member, including read replicas, has announced an ability. */
-  allHave(ability: Ability): boolean {
-    for (const name of this.#byName.keys())
-      if (!this.abilitiesOf(name).includes(ability)) return false;
-    return true;
-  }
-
   /** Whether a member has connected since this node started, and has not announced an ability. */
   anyLacks(ability: Ability): boolean {
     for (const name of this.#byName.keys())

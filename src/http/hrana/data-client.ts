@@ -135,14 +135,6 @@ export class DataClient {
     return this.#options(true).prefersThisNode === true ? backend.holder : undefined;
   }
 
-  /**
-   * Whether all members have announced that they understand a baton that carries a transaction.
-   * Every release that may be a peer does, so this is false only until each has connected.
-   */
-  get mayIssueTransactionBatons(): boolean {
-    return this.#request.server.services.backend.view.transactionBatons;
-  }
-
   /** Whether the stream follows the cluster's settings, and `db.foreignKeys` is off. */
   get startsWithoutForeignKeys(): boolean {
     return this.#defaults === 'cluster' && !this.#request.server.services.foreignKeys;

@@ -308,7 +308,7 @@ export class Stream {
 
   /** Undefined unless the stream holds the writer, and a baton can carry all of its state. */
   #transactionBaton(): Baton | undefined {
-    if (this.#state.kind !== 'open' || !this.#client.mayIssueTransactionBatons) return undefined;
+    if (this.#state.kind !== 'open') return undefined;
     const {
       id,
       readOnly,

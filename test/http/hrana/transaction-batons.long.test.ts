@@ -154,18 +154,17 @@ test('the next leader reports the outcome of a COMMIT whose response was lost', 
   assert.equal(await sendWith(db.baton, [execute('COMMIT')]), 'STREAM_EXPIRED');
 });
 
-test('the leader keeps a large state, and any while a member runs an older release', async (context) => {
+test('the leader keeps a large state', async (context) => {
   const { leader, sendWith } = await open(context);
   const db = new HranaClient([leader]);
   await db.send(execute('BEGIN'), store(1, insert(1)));
-  for (const [request, transactionBatons, expected] of [
-    [store(2, ' '.repeat(9000)), true, false],
-    [{ type: 'close_sql', sql_id: 2 }, true, true],
-    [runStored(1), false, false],
-    [runStored(1), true, true],
+  for (const [request, expected] of [
+    [store(2, ' '.repeat(9000)), false],
+    [runStored(1), false],
+    [{ type: 'close_sql', sql_id: 2 }, true],
+    [runStored(1), true],
   ] as const) {
     const used = db.baton;
-    leader.backend.viewOverrides = { transactionBatons };
     assert.deepEqual(codesOf(await db.send(request)), ['ok']);
     assert.equal(isCarried(db), expected);
     assert.equal(await sendWith(used, [execute('COMMIT')]), 'STREAM_EXPIRED');

@@ -28,7 +28,8 @@ import { type Entry, logIndex, term } from '#raft/types.ts';
 import { secretStoreId } from '#test/db/backup/support.ts';
 import { convertedBytes, fileOf, stepsOf } from '#test/db/load/support.ts';
 import { commandEntry, temporaryDirectory } from '#test/db/support.ts';
-import { eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { ArchivedDatabase, contentHashOf, refusal } from './support.ts';
 
 const insert = "INSERT INTO t VALUES(random(), datetime('now', 'subsec'))";

@@ -9,7 +9,7 @@ import { formatNodeConfig } from '#cli/initial-files.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { compileSample, needsCompiler } from '#test/db/extensions/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { stockade } from '#test/e2e/support/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
 import { ArchivedDatabase, contentHashOf } from './support.ts';
 
 test('vectors replay, and extensions do with --config', needsCompiler, async (t) => {

@@ -14,8 +14,8 @@ import { parseConfig } from '#config/config.ts';
 import { logIndex, term } from '#raft/types.ts';
 import { LeaderTasks } from '#replication/leader-tasks.ts';
 import { S3Server } from '#test/backup/store/s3-server.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
 import { processTreeOf } from '#test/e2e/support/process-tree.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { ArchivedDatabase, cluster } from './support.ts';
 
 export const minuteMs = 60_000;

@@ -12,7 +12,7 @@ import { openDirectoryStore } from '#backup/store/directory-store.ts';
 import { systemFiles } from '#base/io/file-system.ts';
 import type { ArchivePosition } from '#protocol/member.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { stockade } from '#test/e2e/support/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
 import { ArchivedDatabase, dayMs, flipByte, oneTable, refusal, restoreFrom } from './support.ts';
 
 // In the opposite order of their creation, which therefore cannot come from their names.

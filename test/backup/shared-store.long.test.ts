@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { SharedStore } from '#backup/sharing/shared-store.ts';
 import { systemClock } from '#base/io/clock.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { createTasks } from '#test/replication/tasks.ts';
 
 test('a voter looks after its start, hourly and under a new leader, and allows time for a change', async (t) => {

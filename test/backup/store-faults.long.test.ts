@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { readStoreSettings } from '#backup/store/open-store.ts';
 import { S3Store } from '#backup/store/s3-store.ts';
 import { systemFiles } from '#base/io/file-system.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { minuteMs, startLeader } from './leader.ts';
 import { restoreFrom } from './support.ts';
 

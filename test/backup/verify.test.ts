@@ -11,7 +11,7 @@ import { rangesOf, readCatalog } from '#backup/store/catalog.ts';
 import { manifestNameOf, readManifest } from '#backup/store/object-names.ts';
 import { CodedError } from '#base/errors.ts';
 import { effects, temporaryDirectory } from '#test/db/support.ts';
-import { stockade } from '#test/e2e/support/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
 import { ArchivedDatabase, dayMs, oneTable, refusal, startSqlite } from './support.ts';
 
 /** Three backups, a day and two segments apart, and two segments after the last. */

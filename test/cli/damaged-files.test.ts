@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { prepareNode } from '#test/e2e/lifecycle/prepared-node.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { RunningCommand } from '#test/harness/command.ts';
 
 test('run and check name a damaged key or auth file', async () => {
   const { config, auth } = await prepareNode();

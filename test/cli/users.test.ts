@@ -15,7 +15,7 @@ import { commands } from '#cli/commands.ts';
 import { parseAuthFile } from '#security/auth/auth-file.ts';
 import { hashPassword } from '#security/auth/hash-password.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { timeoutMs } from '#test/e2e/support/cluster.ts';
+import { timeoutMs } from '#test/harness/wait.ts';
 
 const program = new Command('stockade');
 for (const command of commands) program.addCommand(command);

@@ -7,8 +7,8 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
-import { eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
-import type { HttpResponse, RequestOptions } from '#test/e2e/support/request.ts';
+import type { HttpResponse, RequestOptions } from '#test/harness/request.ts';
+import { eventually, timeoutMs } from '#test/harness/wait.ts';
 import {
   type RecordedServer,
   serverConfigurationOf,

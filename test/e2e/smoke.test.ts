@@ -1,7 +1,8 @@
 // Three real nodes with the default settings: the one cluster of the fast suite.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 test('three nodes replicate writes, refuse a client without a login, and survive a crash of the leader', async (t) => {
   const cluster = await Cluster.start(3, ['--no-restart']);

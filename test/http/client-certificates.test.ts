@@ -16,7 +16,7 @@ import type { ClientCertificateOptions } from '#http/client-certificates.ts';
 import { certificateIdOf, DeniedClients } from '#security/tls/deny-list.ts';
 import { identifyUser } from '#security/tls/peer-identity.ts';
 import { httpsServerOptions } from '#security/tls/tls-options.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { opensslPki } from '#test/security/tls/openssl-pki.ts';
 import { createAuthority, issueUser } from '#test/security/tls/test-pki.ts';
 import {

@@ -4,7 +4,7 @@ import { text as readText } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { connect } from 'node:tls';
 import { headerBytesMax } from '#base/limits.ts';
-import { eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
+import { eventually, timeoutMs } from '#test/harness/wait.ts';
 import { metricOf, openTcp } from './raw-client.ts';
 import {
   accountBytes,

@@ -9,7 +9,7 @@ import { test } from 'node:test';
 import { buildCertificate, newPrivateKey } from '#security/tls/build-certificate.ts';
 import { identifyUser } from '#security/tls/peer-identity.ts';
 import { httpsServerOptions } from '#security/tls/tls-options.ts';
-import { sendRequest } from '#test/e2e/support/request.ts';
+import { sendRequest } from '#test/harness/request.ts';
 import { opensslPki } from '#test/security/tls/openssl-pki.ts';
 import { openTestApiServer, testCertificate, testCluster } from './test-api-server.ts';
 

@@ -11,7 +11,7 @@ import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { logIndex } from '#raft/types.ts';
 import { type Forgery, hijack } from '#test/base/ipc/hijack.ts';
 import { commandEntry } from '#test/db/support.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { openNodePair } from '#test/server/node-pair.ts';
 
 const has = (value: unknown, field: string): value is object =>

@@ -1,7 +1,7 @@
 // Which requests are audited, and what happens while the log cannot be written.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import {
   openTestApiServer,
   type TestApiServer,

@@ -11,7 +11,7 @@ import { parseConfig } from '#config/config.ts';
 import { settings } from '#config/settings.ts';
 import { identifyUser } from '#security/tls/peer-identity.ts';
 import { httpsServerOptions } from '#security/tls/tls-options.ts';
-import { timeoutMs } from '#test/e2e/support/cluster.ts';
+import { timeoutMs } from '#test/harness/wait.ts';
 import { dialAs } from '#test/replication/transport/fake-peer.ts';
 import { openNode, peerCa, until } from '#test/replication/transport/nodes.ts';
 import { issueHttps } from '#test/security/tls/test-pki.ts';

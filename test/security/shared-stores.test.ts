@@ -8,7 +8,7 @@ import { encodeForwardRequest } from '#protocol/forward.ts';
 import { atOnce } from '#protocol/sliced.ts';
 import { refused } from '#protocol/write-request.ts';
 import { queueDefaults } from '#test/config/support.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { codesOf, execute, HranaClient } from '#test/http/hrana/client.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 

@@ -4,8 +4,8 @@ import { Agent } from 'node:https';
 import { test } from 'node:test';
 import { idOfToken } from '#security/auth/credentials.ts';
 import { queueDefaults } from '#test/config/support.ts';
-import { sendRequest } from '#test/e2e/support/request.ts';
 import { newUser } from '#test/e2e/support/token-users.ts';
+import { sendRequest } from '#test/harness/request.ts';
 import { openServerPair } from '#test/http/service/server-pair.ts';
 import { recordProposals, testUsers } from '#test/http/test-api-server.ts';
 

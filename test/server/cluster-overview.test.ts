@@ -8,7 +8,7 @@ import type { KillResult } from '#http/service/running-requests.ts';
 import { collectOverview, serveOverview } from '#server/cluster-overview.ts';
 import type { RaftNode } from '#server/raft-node.ts';
 import { killAnywhere, type RequestHosts, serveKill } from '#server/running-queries.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { openNodePair } from './node-pair.ts';
 
 const query = (state: RunningQuery['state']): RunningQuery => ({

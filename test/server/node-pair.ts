@@ -29,7 +29,8 @@ import { Permits } from '#server/api/permits.ts';
 import { openOutsideFiles } from '#server/outside-files.ts';
 import { openRaftNode } from '#server/raft-node.ts';
 import { commandEntry, temporaryDirectory } from '#test/db/support.ts';
-import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
+import { freePortBase } from '#test/harness/ports.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const { files } = systemEffects;
 

@@ -15,8 +15,8 @@ import { startJob } from '#base/ipc/job.ts';
 import { formatTable } from '#base/text/table.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
-import { removeDirectory } from '#test/e2e/support/cluster.ts';
 import { buildOfCommit, previousRelease } from '#test/e2e/support/old-release.ts';
+import { removeDirectory } from '#test/harness/files.ts';
 import { currentPrograms } from '../bundle.mjs';
 import { cpuMicrosecondsOf } from './process-tree.ts';
 

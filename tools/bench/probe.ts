@@ -4,7 +4,7 @@
 import { cpSync, existsSync, globSync, readFileSync, writeFileSync } from 'node:fs';
 import type { HeapProfiler, Profiler, Runtime } from 'node:inspector';
 import { join } from 'node:path';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { treeOf } from './process-tree.ts';
 
 /** Patterns, because builds before 1.5 have the workers in another directory. */

@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { mkdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { withNumbers } from '#test/backup/undo/support.ts';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { measureCommand } from './measure-command.ts';
 
 /** Returns the lines of the result. `program` is the bundled main program of `stockade`. */

@@ -3,8 +3,8 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { bcryptCostMin } from '#security/auth/credentials.ts';
 import { hashPassword } from '#security/auth/hash-password.ts';
-import type { ClusterFile } from '#test/e2e/support/cluster.ts';
 import { newUser } from '#test/e2e/support/token-users.ts';
+import type { ClusterFile } from '#test/harness/up.ts';
 import type { BenchCluster } from './clusters.ts';
 import { read, type Workload } from './workloads.ts';
 

@@ -10,7 +10,7 @@ import { currentPrograms } from '../bundle.mjs';
 
 // The modules that start nodes read this when they are loaded.
 process.env['STOCKADE_TEST_PROGRAMS'] ??= await currentPrograms();
-const { Cluster } = await import('#test/e2e/support/cluster.ts');
+const { Cluster } = await import('#test/harness/cluster.ts');
 
 const checks = [
   'not_a_server_error',

@@ -12,9 +12,9 @@ import { frameKind } from '#replication/transport/frame-kind.ts';
 import { FrameLink, frameOf } from '#replication/transport/frame-link.ts';
 import { encodeHello } from '#replication/transport/hello.ts';
 import { peerDialOptions } from '#security/tls/tls-options.ts';
-import type { Cluster } from '#test/e2e/support/cluster.ts';
-import { openJoinPort } from '#test/e2e/support/join-port.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { RunningCommand } from '#test/harness/command.ts';
+import { openJoinPort } from '#test/harness/join.ts';
 import { helloOf } from '#test/replication/transport/fake-peer.ts';
 import type { PeerMessage } from './peer-messages.ts';
 

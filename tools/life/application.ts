@@ -1,7 +1,7 @@
 // The application of the life test. It inserts rows with ascending IDs through all voters, and
 // knows which of them the database must have.
 import { setTimeout as pause } from 'node:timers/promises';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import type { Site } from './site.ts';
 
 const writeIntervalMs = 1000;

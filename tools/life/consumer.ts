@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { createInterface } from 'node:readline';
 import type { SinkMessage } from '#test/cluster/cdc/sink.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import type { ChangesPosition, Client } from './client.ts';
 import type { Machine } from './machine.ts';
 

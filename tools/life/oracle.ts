@@ -5,7 +5,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { systemClock } from '#base/io/clock.ts';
 import { pollUntil } from '#base/io/timers.ts';
 import type { AlarmName } from '#base/telemetry/alarm-table.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import type { AcknowledgedWrite, Application } from './application.ts';
 import type { Client } from './client.ts';
 import { Consumer } from './consumer.ts';

@@ -14,7 +14,7 @@ process.env['STOCKADE_TEST_PROGRAMS'] = await currentPrograms();
 const { button, launchBrowser, loadChinook, newPage, openView, runSql, submitLogin } = await import(
   '#test/e2e/support/browser.ts'
 );
-const { Cluster, steadyElectionMs } = await import('#test/e2e/support/cluster.ts');
+const { Cluster, steadyElectionMs } = await import('#test/harness/cluster.ts');
 
 const root = join(import.meta.dirname, '..', '..');
 const target = join(root, 'build', 'pictures');

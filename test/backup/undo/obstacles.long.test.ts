@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { rowidLimit } from '#db/determinism/rowid-space.ts';
 import { recordedError } from '#db/sql/statement-text.ts';
-import { stockade } from '#test/e2e/support/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
 import { examplesIn, Incident, shop, withNumbers } from './support.ts';
 
 const damage = "UPDATE orders SET body = 'spam'; DELETE FROM tag";

@@ -7,7 +7,7 @@ import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { refusal } from '#test/backup/support.ts';
 import { interactiveOf, requestOf } from '#test/db/support.ts';
-import { stockade } from '#test/e2e/support/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 import { Incident, loadKinds, shop, withNumbers } from './support.ts';
 

@@ -31,7 +31,7 @@ import { configWith } from '#test/config/support.ts';
 import { extensionAt, needsCompiler } from '#test/db/extensions/support.ts';
 import { filledWriter, cluster as snapshotCluster } from '#test/db/snapshot/support.ts';
 import { captureSettings, execute, temporaryDirectory, writerIn } from '#test/db/support.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { type Attempt, assertOutcomes, attacksOnProcess, type Outcomes } from './attacker.ts';
 
 process.umask(0o077);

@@ -30,7 +30,7 @@ import { createNodeService, type NodeServiceParts } from '#server/api/node-servi
 import { configWith } from '#test/config/support.ts';
 import { bytesOf, cluster, filledWriter, snapshotOf } from '#test/db/snapshot/support.ts';
 import { captureSettings, execute, temporaryDirectory, writerIn } from '#test/db/support.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { createTasks } from '#test/replication/tasks.ts';
 import { hijack } from './hijack.ts';
 

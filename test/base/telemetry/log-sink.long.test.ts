@@ -4,7 +4,7 @@ import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { timeoutMs } from '#test/e2e/support/cluster.ts';
+import { timeoutMs } from '#test/harness/wait.ts';
 import { testProgramOptions } from '#test/support/programs.ts';
 
 const program = [...testProgramOptions, join(import.meta.dirname, 'log-sink-main.ts')];

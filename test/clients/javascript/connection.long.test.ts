@@ -7,7 +7,9 @@ import { type AddressInfo, createServer } from 'node:net';
 import { after, before, type TestContext, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { Cluster, eventually, freePortBase, timeoutMs } from '#test/e2e/support/cluster.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { freePortBase } from '#test/harness/ports.ts';
+import { eventually, timeoutMs } from '#test/harness/wait.ts';
 import { Relay } from './relay.ts';
 import { connect, optionsOf } from './support.ts';
 

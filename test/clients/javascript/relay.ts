@@ -6,7 +6,7 @@ import { createServer, request, type Server } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
-import type { Cluster } from '#test/e2e/support/cluster.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
 
 /** A response that the node has sent, and that the client has not got. */
 export interface HeldResponse {

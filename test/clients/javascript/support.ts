@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
-import type { Cluster } from '#test/e2e/support/cluster.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
 import { clients, install } from '#test/orms/install.ts';
 import { type ConnectionOptions, connection } from '../../../clients/javascript/src/connection.ts';
 

@@ -1,6 +1,6 @@
 // SQLAlchemy's compliance suite for dialects, on a node and on its built-in dialect for SQLite.
 import { test } from 'node:test';
-import { Cluster } from '#test/e2e/support/cluster.ts';
+import { Cluster } from '#test/harness/cluster.ts';
 import { installPython, needsPython, python, run, variablesOf } from './python.ts';
 
 test('only documented differences fail or skip a test of the suite', needsPython, async (t) => {

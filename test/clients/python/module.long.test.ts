@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster } from '#test/e2e/support/cluster.ts';
+import { Cluster } from '#test/harness/cluster.ts';
 import { root } from '#test/structure/source-text.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 import { packWheel } from '../../../tools/package/python-wheel.mjs';

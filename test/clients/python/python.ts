@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import type { Cluster } from '#test/e2e/support/cluster.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
 import { root } from '#test/structure/source-text.ts';
 
 export const needsPython = requires('python3');

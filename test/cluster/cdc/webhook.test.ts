@@ -12,7 +12,7 @@ import type { WebhookSettings } from '#config/settings.ts';
 import { ChangeReader } from '#db/changes/read-changes.ts';
 import { configWith } from '#test/config/support.ts';
 import { captureSettings, executeJson, temporaryDirectory, writerIn } from '#test/db/support.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { openSink, type Sink } from './sink.ts';
 
 const settingsFrom = (values: Readonly<Record<string, string>>): WebhookSettings | undefined => {

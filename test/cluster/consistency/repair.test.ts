@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { until } from '#test/replication/transport/nodes.ts';
 import { makeLeader, openNodePair, type PairedNode } from '#test/server/node-pair.ts';
 

@@ -7,7 +7,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { clusterIdFromBytes } from '#base/identity/names.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { createAuthority, issueHttps } from '#test/security/tls/test-pki.ts';
 
 const freePort = (): Promise<number> =>

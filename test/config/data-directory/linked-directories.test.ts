@@ -14,7 +14,7 @@ import { prepareDatabaseFiles } from '#db/storage/database-files.ts';
 import { buildGeneration, removeLeftovers, workingDirectories } from '#db/storage/generations.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { prepareNode } from '#test/e2e/lifecycle/prepared-node.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { RunningCommand } from '#test/harness/command.ts';
 
 /** A private directory with a file that must survive. */
 const precious = (t: TestContext): string => {

@@ -8,8 +8,8 @@ import { openBackup } from '#backup/backup-process.ts';
 import { openLoad } from '#backup/load/load-process.ts';
 import { CodedError } from '#base/errors.ts';
 import { hijack } from '#test/base/ipc/hijack.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { execute, executeJson, temporaryDirectory, writerIn } from '../support.ts';
 import { assertSameContent, writerWithEverything } from './support.ts';
 

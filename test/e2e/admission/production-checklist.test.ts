@@ -7,8 +7,9 @@ import { basename, join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { RunningCommand } from '#test/harness/command.ts';
+import { freePortBase } from '#test/harness/ports.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 
 const guide = readFileSync(new URL('../../../docs/guides/production.md', import.meta.url), 'utf8');

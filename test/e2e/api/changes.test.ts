@@ -7,8 +7,8 @@ import { type TestContext, test } from 'node:test';
 import { openSink, type Sink, type SinkMessage } from '#test/cluster/cdc/sink.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { ClientPace } from '#test/e2e/support/client-pace.ts';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
+import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const startCdcCluster = async (t: TestContext, sink: Sink): Promise<Cluster> => {
   const ca = join(temporaryDirectory(t), 'sink-ca.pem');

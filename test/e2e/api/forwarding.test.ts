@@ -7,9 +7,10 @@ import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import { connect } from 'node:tls';
 import { DataApiClient } from 'rqlite-js';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { hasTitle, processTreeOf } from '#test/e2e/support/process-tree.ts';
 import { endless } from '#test/e2e/support/token-users.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { rqliteJsChecks } from './rqlite-js-checks.ts';
 
 let cluster: Cluster;

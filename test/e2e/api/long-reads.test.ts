@@ -10,9 +10,10 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { systemFiles } from '#base/io/file-system.ts';
 import { residentBytesOf } from '#base/io/proc.ts';
 import { readWalBytes } from '#db/workers/writer/wal-watch.ts';
-import { Cluster, eventually, steadyElectionMs, timeoutMs } from '#test/e2e/support/cluster.ts';
 import { processTreeOf } from '#test/e2e/support/process-tree.ts';
 import { newUser, runningAt, setUsers, type TestUser } from '#test/e2e/support/token-users.ts';
+import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import { eventually, timeoutMs } from '#test/harness/wait.ts';
 import { execute } from '#test/http/hrana/client.ts';
 import { rowsSql } from '#test/http/service/server-pair.ts';
 

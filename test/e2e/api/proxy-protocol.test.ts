@@ -4,8 +4,8 @@ import { readFileSync } from 'node:fs';
 import { connect as connectTcp } from 'node:net';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
-import { Cluster } from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { RunningCommand } from '#test/harness/command.ts';
 
 test('PROXY-01 a node serves a listed proxy with its header, and other clients without', async (t) => {
   const cluster = await Cluster.withoutNodes(1);

@@ -6,8 +6,10 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { hashPassword } from '#security/auth/hash-password.ts';
-import { Cluster, eventually, retryDuringElection, timeoutMs } from '#test/e2e/support/cluster.ts';
-import type { RequestOptions } from '#test/e2e/support/request.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import type { RequestOptions } from '#test/harness/request.ts';
+import { retryDuringElection } from '#test/harness/retry.ts';
+import { eventually, timeoutMs } from '#test/harness/wait.ts';
 
 const password = 'a password of the tests';
 const users = ['query', 'execute', 'status', 'ready', 'leader-ops'] as const;

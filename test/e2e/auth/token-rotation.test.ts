@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { withTimeout } from '#base/io/timers.ts';
-import { type Cluster, stockade } from '#test/e2e/support/cluster.ts';
 import { startPatientCluster } from '#test/e2e/support/token-users.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
 
 let cluster: Cluster;
 

@@ -4,7 +4,9 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { hashPassword } from '#security/auth/hash-password.ts';
-import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const password = 'a password of the tests';
 const entry = { username: 'eve', password: hashPassword(password, 10), perms: ['status'] };

@@ -9,8 +9,10 @@ import { systemFiles } from '#base/io/file-system.ts';
 import type { ArchiveStatus } from '#cluster/peers/peer-calls.ts';
 import { refusal, restoreFrom } from '#test/backup/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, eventually, steadyElectionMs, stockade } from '#test/e2e/support/cluster.ts';
 import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
+import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 process.umask(0o077);
 

@@ -14,8 +14,9 @@ import { bcryptCostMin } from '#security/auth/credentials.ts';
 import { startProxy } from '#test/backup/store/connect-proxy.ts';
 import { S3Server } from '#test/backup/store/s3-server.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { eventually, freePortBase } from '#test/e2e/support/cluster.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
+import { freePortBase } from '#test/harness/ports.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 
 test('backup processes inherit only the variables of the credential chain', () => {

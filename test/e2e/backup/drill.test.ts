@@ -8,7 +8,8 @@ import { systemFiles } from '#base/io/file-system.ts';
 import type { ArchiveStatus } from '#cluster/peers/peer-calls.ts';
 import { restoreFrom } from '#test/backup/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
+import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 process.umask(0o077);
 

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { stockade } from '#test/e2e/support/cluster.ts';
 import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
+import { stockade } from '#test/harness/command.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 import { SingleNode } from './single-node.ts';
 import { restoreRows, storeKinds } from './stores.ts';

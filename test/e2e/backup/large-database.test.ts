@@ -23,14 +23,11 @@ import { readProcFile, treeMemoryOf } from '#base/io/proc.ts';
 import { runtimeEnvironment, runtimeOptions, smallYoungGeneration } from '#base/ipc/child.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import {
-  Cluster,
-  retryUntilReady,
-  steadyElectionMs,
-  timeoutMs,
-} from '#test/e2e/support/cluster.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { newUser, setUsers } from '#test/e2e/support/token-users.ts';
+import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import { retryUntilReady } from '#test/harness/retry.ts';
+import { timeoutMs } from '#test/harness/wait.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 

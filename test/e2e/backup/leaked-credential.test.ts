@@ -9,10 +9,11 @@ import { idOfToken } from '#security/auth/credentials.ts';
 import { withNumbers } from '#test/backup/undo/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { type Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import { sendRequest } from '#test/e2e/support/request.ts';
 import { runScript } from '#test/e2e/support/run-script.ts';
 import { startPatientCluster } from '#test/e2e/support/token-users.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { sendRequest } from '#test/harness/request.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { execute } from '#test/http/hrana/client.ts';
 
 process.umask(0o077);

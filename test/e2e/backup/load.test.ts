@@ -11,9 +11,12 @@ import Database from 'better-sqlite3';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, eventually, retryDuringElection, stockade } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { retryDuringElection } from '#test/harness/retry.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { joins, tables, totalRows } from './chinook-queries.ts';
 
 const script = join(import.meta.dirname, '../../data/chinook/Chinook_Sqlite.sql');

@@ -14,7 +14,8 @@ import { systemFiles } from '#base/io/file-system.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { administrator, startSeaweed } from '#test/e2e/infrastructure/encrypted-store.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { SingleNode } from './single-node.ts';
 import { restoreRows } from './stores.ts';
 

@@ -13,15 +13,12 @@ import { loadRequestStatementsMax } from '#base/limits.ts';
 import { hashContent } from '#db/reader/content-hash.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import {
-  Cluster,
-  eventually,
-  retryDuringElection,
-  steadyElectionMs,
-  stockade,
-} from '#test/e2e/support/cluster.ts';
 import { killPid } from '#test/e2e/support/run-node.ts';
-import { admitAndJoin } from '#test/e2e/support/running-command.ts';
+import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { admitAndJoin } from '#test/harness/join.ts';
+import { retryDuringElection } from '#test/harness/retry.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 let cluster: Cluster;
 let follower: number;

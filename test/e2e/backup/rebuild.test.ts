@@ -12,8 +12,9 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { S3Server } from '#test/backup/store/s3-server.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { eventually, freePortBase, stockade } from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { RunningCommand, stockade } from '#test/harness/command.ts';
+import { freePortBase } from '#test/harness/ports.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 test('a rebuilt node accepts no write before its first backup, so it may die', async (t) => {
   const server = await S3Server.start(t, { plain: true });

@@ -5,7 +5,8 @@ import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import type { Manifest } from '#backup/store/object-names.ts';
 import { dayMs } from '#test/backup/support.ts';
-import { eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { SingleNode } from './single-node.ts';
 import { restoreRows, storeKinds } from './stores.ts';
 

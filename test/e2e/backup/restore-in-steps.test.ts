@@ -6,9 +6,10 @@ import { after, before, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { scriptText } from '#backup/undo/script.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { childOf, sendSignal } from '#test/e2e/support/process-tree.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { RunningCommand, stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 let cluster: Cluster;
 before(async () => {

@@ -2,7 +2,9 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { launchBrowser, newPage, openView, submitLogin } from '#test/e2e/support/browser.ts';
-import { Cluster, eventually, steadyElectionMs, stockade } from '#test/e2e/support/cluster.ts';
+import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { restoreRows, type Status, storeKinds, untilArchived } from './stores.ts';
 
 process.umask(0o077);

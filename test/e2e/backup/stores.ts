@@ -8,7 +8,8 @@ import type { ArchiveSection } from '#backup/archive/archiver.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { startEncryptedStore } from '#test/e2e/infrastructure/encrypted-store.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const createDirectory = async (t: TestContext): Promise<string> => {
   const directory = temporaryDirectory(t);

@@ -7,9 +7,10 @@ import { setTimeout } from 'node:timers/promises';
 import { examplesIn, withNumbers } from '#test/backup/undo/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { type Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { runScript } from '#test/e2e/support/run-script.ts';
 import { startPatientCluster } from '#test/e2e/support/token-users.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 process.umask(0o077);
 

@@ -1,7 +1,7 @@
 // The first election of a new cluster.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Cluster } from '#test/e2e/support/cluster.ts';
+import { Cluster } from '#test/harness/cluster.ts';
 
 test('a new cluster has a leader before any election timeout can expire', async (t) => {
   const electionMs = 60_000;

@@ -15,8 +15,8 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { requireSafeEnvironment } from '#server/environment.ts';
-import { type CommandResult, freePortBase } from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { type CommandResult, RunningCommand } from '#test/harness/command.ts';
+import { freePortBase } from '#test/harness/ports.ts';
 
 let root = '';
 let directory = '';

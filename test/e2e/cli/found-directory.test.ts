@@ -18,7 +18,7 @@ import { prepareDirectory } from '#cli/up/prepare.ts';
 import { bcryptCostMin } from '#security/auth/credentials.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
-import { stockade } from '#test/e2e/support/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
 
 const plant = (t: TestContext) => {
   const project = temporaryDirectory(t);

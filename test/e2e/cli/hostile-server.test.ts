@@ -11,7 +11,7 @@ import { promisify } from 'node:util';
 import { cluster } from '#test/certs-tool/fixture.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { stockade } from '#test/e2e/support/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
 import { createAuthority, issueHttps } from '#test/security/tls/test-pki.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 

@@ -16,13 +16,10 @@ import { type TestContext, test } from 'node:test';
 import { upLayout } from '#cli/up/layout.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
-import {
-  Cluster,
-  eventually,
-  freePortBase,
-  stockade,
-  timeoutMs,
-} from '#test/e2e/support/cluster.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { freePortBase } from '#test/harness/ports.ts';
+import { eventually, timeoutMs } from '#test/harness/wait.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 import { pretendPlatform, pretendVersion, withoutExecve } from '#test/tools/pretend.ts';
 

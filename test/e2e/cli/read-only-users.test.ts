@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { createAuthFile } from '#cli/users/auth-file-edit.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
-import { stockade } from '#test/e2e/support/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
 import { mountSmallDisk } from '#test/support/small-disk.ts';
 
 test('a change of an auth file on a read-only volume says where to make it', async (t) => {

@@ -17,7 +17,9 @@ import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import { version } from '#base/version.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { Cluster, eventually, removeDirectory } from '#test/e2e/support/cluster.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { removeDirectory } from '#test/harness/files.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const root = join(import.meta.dirname, '..', '..', '..');
 const directory = mkdtempSync(join(tmpdir(), 'stockade-archive-'));

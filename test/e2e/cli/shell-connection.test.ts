@@ -16,7 +16,10 @@ import { text as readText } from 'node:stream/consumers';
 import { after, before, type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { Cluster, eventually, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { retryUntilReady } from '#test/harness/retry.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 import { type ShellScript, shellScripts } from './shell-scripts.ts';
 

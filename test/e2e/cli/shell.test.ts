@@ -11,7 +11,9 @@ import { gzipSync } from 'node:zlib';
 import { statementBytesMax } from '#base/limits.ts';
 import { resolveConnection } from '#cli/client/connection-options.ts';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 
 let cluster: Cluster;

@@ -10,9 +10,11 @@ import { DatabaseSync } from 'node:sqlite';
 import { after, type TestContext, test } from 'node:test';
 import { rootCertificates } from 'node:tls';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
-import { eventually, freePortBase, removeDirectory, stockade } from '#test/e2e/support/cluster.ts';
 import { processTreeOf } from '#test/e2e/support/process-tree.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { RunningCommand, stockade } from '#test/harness/command.ts';
+import { removeDirectory } from '#test/harness/files.ts';
+import { freePortBase } from '#test/harness/ports.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 
 const parent = mkdtempSync(join(tmpdir(), 'stockade-up-'));

@@ -9,17 +9,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
-import {
-  Cluster,
-  eventually,
-  freePortBase,
-  removeDirectory,
-  retryDuringElection,
-  stockade,
-  timeoutMs,
-} from '#test/e2e/support/cluster.ts';
-import { sendRequest } from '#test/e2e/support/request.ts';
-import { admitAndJoin } from '#test/e2e/support/running-command.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { removeDirectory } from '#test/harness/files.ts';
+import { admitAndJoin } from '#test/harness/join.ts';
+import { freePortBase } from '#test/harness/ports.ts';
+import { sendRequest } from '#test/harness/request.ts';
+import { retryDuringElection } from '#test/harness/retry.ts';
+import { eventually, timeoutMs } from '#test/harness/wait.ts';
 import { certsProgram } from '#test/support/programs.ts';
 
 const shell = (command: string): Promise<{ stdout: string }> =>

@@ -18,7 +18,6 @@ import {
   submitLogin,
   typeSql,
 } from '#test/e2e/support/browser.ts';
-import { type Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import {
   endless,
   newUser,
@@ -26,6 +25,9 @@ import {
   setUsers,
   startPatientCluster,
 } from '#test/e2e/support/token-users.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 import {
   applyEdit,
   assertAccessible,

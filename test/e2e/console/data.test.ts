@@ -17,13 +17,14 @@ import {
   submitLogin,
   typeSql,
 } from '#test/e2e/support/browser.ts';
-import { type Cluster, stockade } from '#test/e2e/support/cluster.ts';
 import {
   newUser,
   setUsers,
   startPatientCluster,
   type TestUser,
 } from '#test/e2e/support/token-users.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 import {
   applyEdit,

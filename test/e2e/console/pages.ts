@@ -4,7 +4,7 @@ import type { TestContext } from 'node:test';
 import { AxeBuilder } from '@axe-core/playwright';
 import type { Browser, BrowserContextOptions, Locator, Page } from 'playwright-core';
 import { newPage, openView } from '#test/e2e/support/browser.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 /** Opens the console. The test fails if its script throws, opens a box or violates the policy. */
 export const openWatched = async (

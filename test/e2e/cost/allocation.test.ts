@@ -8,12 +8,9 @@ import { after, before, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { raftTickMs } from '#replication/consensus.ts';
-import {
-  Cluster,
-  eventually,
-  removeDirectory,
-  steadyElectionMs,
-} from '#test/e2e/support/cluster.ts';
+import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import { removeDirectory } from '#test/harness/files.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { copyWithProbe, type Report, takeReports } from '../../../tools/bench/probe.ts';
 import { median } from '../../../tools/bench/timing.ts';
 import { TpcbClient, type TpcbJob } from '../../../tools/bench/tpcb.ts';

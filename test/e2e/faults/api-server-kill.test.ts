@@ -2,9 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
 import { killPid } from '#test/e2e/support/run-node.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 test('a leader whose API servers keep exiting hands over, unless all others have that fault', async (t) => {
   // Each change of the leader must be a handover, and the last leader must stay.

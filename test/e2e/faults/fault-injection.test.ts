@@ -3,9 +3,10 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 import { FaultyCluster, needsFileFaults, waitForMatch } from '#test/e2e/support/faulty-cluster.ts';
 import { writerPid } from '#test/e2e/support/writes.ts';
+import { steadyElectionMs } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 test('a follower with a slow disk or link', needsFileFaults, async (t) => {
   // The faults strike the links of one leader.

@@ -1,6 +1,7 @@
 // Writes with an Idempotency-Key, which insert a row into the table `keyed`.
-import { type Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import type { HttpResponse } from '#test/e2e/support/request.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import type { HttpResponse } from '#test/harness/request.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 /** Resolves to undefined if there is no response. */
 export const sendKeyed = (

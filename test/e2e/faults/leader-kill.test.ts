@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 import { ClientPace } from '#test/e2e/support/client-pace.ts';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
+import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 import { sendKeyed, sendUntilResponse } from './keyed-writes.ts';
 

@@ -10,7 +10,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseConfig } from '#config/config.ts';
 import { settings } from '#config/settings.ts';
 import { compileSample } from '#test/db/extensions/support.ts';
-import { type Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import {
   FaultyCluster,
   type FaultyNode,
@@ -20,6 +19,9 @@ import type { MatchedCall } from '#test/e2e/support/file-faults.ts';
 import { startWithOutsidePaths } from '#test/e2e/support/outside-paths.ts';
 import { childOf, hasTitle, processTreeOf } from '#test/e2e/support/process-tree.ts';
 import { writerPid } from '#test/e2e/support/writes.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 
 const program = resolve(import.meta.dirname, '../../..');

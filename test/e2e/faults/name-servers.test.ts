@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { RunningCommand } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const environment = { PATH: '/usr/sbin:/usr/bin:/sbin:/bin' };
 const requirement = requiresThat(

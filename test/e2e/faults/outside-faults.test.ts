@@ -3,11 +3,12 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { FaultyCluster, needsFileFaults, waitForMatch } from '#test/e2e/support/faulty-cluster.ts';
 import { startWithOutsidePaths } from '#test/e2e/support/outside-paths.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
 import { killPid } from '#test/e2e/support/run-node.ts';
+import { stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 test('faults outside the data directory', needsFileFaults, async (t) => {
   // No request is retried here, so an overloaded machine must not cause an election.

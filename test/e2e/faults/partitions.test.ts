@@ -4,10 +4,11 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
-import { eventually, unconfirmedReadErrors } from '#test/e2e/support/cluster.ts';
 import { canIdentifyPeers } from '#test/e2e/support/peer-proxy.ts';
 import { type ProxiedCluster, startProxiedCluster } from '#test/e2e/support/proxied-cluster.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
+import { unconfirmedReadErrors } from '#test/harness/retry.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 
 const rounds = Number(process.env['STOCKADE_PARTITION_ROUNDS'] ?? (isFullSize ? 2 : 1));

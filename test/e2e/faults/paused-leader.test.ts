@@ -3,10 +3,11 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
-import { Cluster, eventually, unconfirmedReadErrors } from '#test/e2e/support/cluster.ts';
-import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { processTreeOf, sendSignal } from '#test/e2e/support/process-tree.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
+import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
+import { unconfirmedReadErrors } from '#test/harness/retry.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const rounds = 3;
 

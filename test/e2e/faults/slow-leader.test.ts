@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { eventually, stockade } from '#test/e2e/support/cluster.ts';
 import {
   FaultyCluster,
   type FaultyNode,
@@ -12,6 +11,8 @@ import {
 } from '#test/e2e/support/faulty-cluster.ts';
 import { hasTitle, processTreeOf, sendSignal } from '#test/e2e/support/process-tree.ts';
 import { assertReplicasMatch, compactLog } from '#test/e2e/support/writes.ts';
+import { stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 /** On a busy machine, the default timeout would cause elections that hide or fake the rule's. */
 const settings = 'raft:\n  electionMs: 3000\ndb:\n  transactionBlockMs: 120000\n';

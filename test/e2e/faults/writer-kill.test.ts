@@ -4,10 +4,10 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import Database from 'better-sqlite3';
-import { Cluster, eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
-import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
 import { killPid } from '#test/e2e/support/run-node.ts';
+import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
+import { eventually, timeoutMs } from '#test/harness/wait.ts';
 import { sendUntilResponse } from './keyed-writes.ts';
 
 const kills = Number(process.env['STOCKADE_WRITER_KILLS'] ?? '6');

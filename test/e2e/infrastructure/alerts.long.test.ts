@@ -10,14 +10,11 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { dump } from 'js-yaml';
 import { parseYaml } from '#base/io/yaml-text.ts';
 import { openSink } from '#test/cluster/cdc/sink.ts';
-import {
-  Cluster,
-  eventually,
-  freePortBase,
-  steadyElectionMs,
-  stockade,
-} from '#test/e2e/support/cluster.ts';
 import { killAndWait, killPid } from '#test/e2e/support/run-node.ts';
+import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { freePortBase } from '#test/harness/ports.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { mountSmallDisk } from '#test/support/small-disk.ts';
 import { requires, skipOutsideCi } from './programs.ts';
 

@@ -9,8 +9,10 @@ import { gunzipSync } from 'node:zlib';
 import { writeObject } from '#backup/store/backup-store.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
 import { readManifest } from '#backup/store/object-names.ts';
-import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { startEncryptedStore } from './encrypted-store.ts';
 import { requires } from './programs.ts';
 

@@ -8,8 +8,10 @@ import type { TestContext } from 'node:test';
 import { type CreateBucketRequest, S3 } from '@aws-sdk/client-s3';
 import { openStore, readStoreSettings } from '#backup/store/open-store.ts';
 import { systemFiles } from '#base/io/file-system.ts';
-import { eventually, freePortBase, removeDirectory } from '#test/e2e/support/cluster.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
+import { removeDirectory } from '#test/harness/files.ts';
+import { freePortBase } from '#test/harness/ports.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 export const administrator = { accessKeyId: 'stockade', secretAccessKey: 'test-secret' };
 

@@ -17,12 +17,13 @@ import {
   behindBalancer,
   localBalancerConfig,
 } from '#test/e2e/support/balancer-config.ts';
-import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { processTreeOf } from '#test/e2e/support/process-tree.ts';
-import { sendRequest } from '#test/e2e/support/request.ts';
 import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { newUser, setUsers } from '#test/e2e/support/token-users.ts';
+import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import { sendRequest } from '#test/harness/request.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { codesOf, execute } from '#test/http/hrana/client.ts';
 import { closeStream, openStream, SocketClient } from '#test/http/hrana/socket-client.ts';
 import { clients, install } from '#test/orms/install.ts';

@@ -8,8 +8,11 @@ import { cryptoRandom } from '#base/io/random.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
 import { bcryptCostMin } from '#security/auth/credentials.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, eventually, freePortBase, stockade } from '#test/e2e/support/cluster.ts';
 import { programWithEngine } from '#test/e2e/support/other-engine.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { freePortBase } from '#test/harness/ports.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 test('a node runs from linked directories, and is ready only while readers can start', async (t) => {
   let cluster: Cluster | undefined;

@@ -4,8 +4,8 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { eventually } from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { RunningCommand } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { prepareNode } from './prepared-node.ts';
 
 test('a node that cannot open its admin socket exits and frees its port', async (t) => {

@@ -7,8 +7,8 @@ import { request } from 'node:https';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { isNodeRunning } from '#cli/cluster/admin-client.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
 import { sendSignal } from '#test/e2e/support/process-tree.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { withoutExecve } from '#test/tools/pretend.ts';
 import { prepareNode } from './prepared-node.ts';
 

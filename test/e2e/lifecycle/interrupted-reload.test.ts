@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { Agent } from 'node:https';
 import { test } from 'node:test';
-import { eventually } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
-import { sendRequest } from '#test/e2e/support/request.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { RunningCommand } from '#test/harness/command.ts';
+import { sendRequest } from '#test/harness/request.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { prepareNode } from './prepared-node.ts';
 
 test('a node survives an API server crash during a reload, and a reload during startup or shutdown', async (t) => {

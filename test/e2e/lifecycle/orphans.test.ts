@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { after, before, test } from 'node:test';
 import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { hasTitle, processTreeOf } from '#test/e2e/support/process-tree.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const endless =
   'WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c';

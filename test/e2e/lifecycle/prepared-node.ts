@@ -8,7 +8,8 @@ import { systemEffects } from '#base/io/effects.ts';
 import { upLayout } from '#cli/up/layout.ts';
 import { prepareDirectory } from '#cli/up/prepare.ts';
 import { bcryptCostMin } from '#security/auth/credentials.ts';
-import { freePortBase, removeDirectory } from '#test/e2e/support/cluster.ts';
+import { removeDirectory } from '#test/harness/files.ts';
+import { freePortBase } from '#test/harness/ports.ts';
 
 const parent = mkdtempSync(join(tmpdir(), 'stockade-lifecycle-'));
 after(() => removeDirectory(parent));

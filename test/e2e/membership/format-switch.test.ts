@@ -9,11 +9,12 @@ import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import type { FormatStatus } from '#cluster/membership/format-switch.ts';
 import { bcryptCostMin } from '#security/auth/credentials.ts';
 import { hashPassword } from '#security/auth/hash-password.ts';
-import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
 import { programOfCommit } from '#test/e2e/support/old-release.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
+import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 import { filesWith, secretsIn } from '#test/support/secret-files.ts';
 

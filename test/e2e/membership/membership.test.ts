@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict';
 import { dirname } from 'node:path';
 import { after, before, test } from 'node:test';
-import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { RunningCommand, stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 let cluster: Cluster;
 

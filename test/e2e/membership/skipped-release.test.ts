@@ -4,12 +4,13 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { previousRelease, programOfCommit, refusedRelease } from '#test/e2e/support/old-release.ts';
 import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
-import { admitAndJoin } from '#test/e2e/support/running-command.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
+import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { admitAndJoin } from '#test/harness/join.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const refusal = (names: string): RegExp =>
   new RegExp(

@@ -3,12 +3,14 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
-import { transferLeadership, waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch, compactLog } from '#test/e2e/support/writes.ts';
+import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { transferLeadership } from '#test/harness/node.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const needsRelease = requiresCommit(previousRelease);
 

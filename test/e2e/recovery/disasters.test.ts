@@ -5,9 +5,11 @@ import type { ChildProcess } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
 import { documentedArgs, documentedCommands } from '#test/e2e/support/documented-commands.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 process.umask(0o077);
 

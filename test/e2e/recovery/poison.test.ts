@@ -3,12 +3,15 @@
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { test } from 'node:test';
-import { Cluster, eventually, retryDuringElection, stockade } from '#test/e2e/support/cluster.ts';
 import { documentedArgs } from '#test/e2e/support/documented-commands.ts';
 import { endlessStatement, poisonLogs } from '#test/e2e/support/poison-log.ts';
 import { hasTitle } from '#test/e2e/support/process-tree.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
 import { writerPid } from '#test/e2e/support/writes.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { retryDuringElection } from '#test/harness/retry.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 interface Status {
   readonly alarms: readonly { readonly name: string; readonly message: string }[];

@@ -11,9 +11,10 @@ import { systemFiles } from '#base/io/file-system.ts';
 import { cryptoRandom } from '#base/io/random.ts';
 import type { ContentHash } from '#db/reader/reply-schemas.ts';
 import { openReader } from '#db/reader/sqlite-reader.ts';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { RunningCommand } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 interface Report {
   readonly leader: string;

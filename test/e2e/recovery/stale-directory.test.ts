@@ -6,15 +6,12 @@ import { renameSync } from 'node:fs';
 import { after, before, test } from 'node:test';
 import { termFloorAt } from '#config/data-directory/epoch.ts';
 import { term } from '#raft/types.ts';
-import {
-  Cluster,
-  type ClusterFile,
-  eventually,
-  removeDirectory,
-  stockade,
-} from '#test/e2e/support/cluster.ts';
 import { killPid } from '#test/e2e/support/run-node.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { RunningCommand, stockade } from '#test/harness/command.ts';
+import { removeDirectory } from '#test/harness/files.ts';
+import type { ClusterFile } from '#test/harness/up.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 let cluster: Cluster;
 let nodes: ClusterFile['nodes'];

@@ -26,8 +26,9 @@ import {
 } from '#test/base/confinement/attacker.ts';
 import { needsCompiler } from '#test/db/extensions/support.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 
 interface Status {

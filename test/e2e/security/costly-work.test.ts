@@ -1,7 +1,6 @@
 // Work that is far larger or longer than its request, on a real node. Another user keeps reading.
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { type Cluster, eventually } from '#test/e2e/support/cluster.ts';
 import {
   endless,
   expiringIn,
@@ -11,6 +10,8 @@ import {
   startPatientCluster,
   type TestUser,
 } from '#test/e2e/support/token-users.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { batch, codesOf, execute, type StreamResult } from '#test/http/hrana/client.ts';
 
 const mib = 1024 * 1024;

@@ -11,14 +11,10 @@ import { CodedError } from '#base/errors.ts';
 import { clusterIdFrom, nodeNameFrom, storeIdFrom } from '#base/identity/names.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import type { Transport } from '#replication/transport/transport.ts';
-import {
-  Cluster,
-  eventually,
-  retryDuringElection,
-  steadyElectionMs,
-  stockade,
-} from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import { RunningCommand, stockade } from '#test/harness/command.ts';
+import { retryDuringElection } from '#test/harness/retry.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { allowEverything, openTransport } from '#test/replication/transport/nodes.ts';
 
 /** The target time from the command to the last closed connection. */

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { after, before, type TestContext, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { inflatingQuery } from '#test/db/inflating-query.ts';
-import { Cluster } from '#test/e2e/support/cluster.ts';
 import { newUser, setUsers, type TestUser } from '#test/e2e/support/token-users.ts';
+import { Cluster } from '#test/harness/cluster.ts';
 import { memoryMiBOf } from '../../../tools/bench/process-tree.ts';
 
 const budgetMib = 512;

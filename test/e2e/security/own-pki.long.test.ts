@@ -22,9 +22,12 @@ import { createAdministrator } from '#cli/initial-files.ts';
 import { bcryptCostMin } from '#security/auth/credentials.ts';
 import { keyPinOf } from '#security/tls/certificate.ts';
 import { peerDialOptions } from '#security/tls/tls-options.ts';
-import { eventually, freePortBase, removeDirectory, stockade } from '#test/e2e/support/cluster.ts';
-import { type RequestOptions, sendRequest } from '#test/e2e/support/request.ts';
 import { killAndWait } from '#test/e2e/support/run-node.ts';
+import { stockade } from '#test/harness/command.ts';
+import { removeDirectory } from '#test/harness/files.ts';
+import { freePortBase } from '#test/harness/ports.ts';
+import { type RequestOptions, sendRequest } from '#test/harness/request.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { keyTypes, opensslPki } from '#test/security/tls/openssl-pki.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 

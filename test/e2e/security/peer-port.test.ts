@@ -15,7 +15,8 @@ import {
 import { frameKind } from '#replication/transport/frame-kind.ts';
 import { frameOf } from '#replication/transport/frame-link.ts';
 import { encodeHello, protocolVersion } from '#replication/transport/hello.ts';
-import { Cluster, timeoutMs } from '#test/e2e/support/cluster.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { timeoutMs } from '#test/harness/wait.ts';
 import { createAuthority, issueNode, issueUser } from '#test/security/tls/test-pki.ts';
 
 let cluster: Cluster;

@@ -20,17 +20,13 @@ import { bcryptCostMin, newToken } from '#security/auth/credentials.ts';
 import { hashPassword } from '#security/auth/hash-password.ts';
 import { signerFrom } from '#security/auth/jwt/signer.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import {
-  Cluster,
-  eventually,
-  retryUntilReady,
-  steadyElectionMs,
-  stockade,
-} from '#test/e2e/support/cluster.ts';
-import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
-import { type RequestOptions, sendRequest } from '#test/e2e/support/request.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
+import { Cluster, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { type RequestOptions, sendRequest } from '#test/harness/request.ts';
+import { retryUntilReady } from '#test/harness/retry.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { execute } from '#test/http/hrana/client.ts';
 import { openStream, SocketClient } from '#test/http/hrana/socket-client.ts';
 import { opensslPki } from '#test/security/tls/openssl-pki.ts';

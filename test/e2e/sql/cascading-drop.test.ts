@@ -4,10 +4,9 @@ import { test } from 'node:test';
 import { SingleNode } from '#test/e2e/backup/single-node.ts';
 import { restoreRows, storeKinds } from '#test/e2e/backup/stores.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { Cluster, steadyElectionMs } from '#test/e2e/support/cluster.ts';
-import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { programOfCommit, releaseWithCascadingDrop } from '#test/e2e/support/old-release.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
+import { Cluster, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
 
 process.umask(0o077);
 

@@ -1,7 +1,7 @@
 // A statement that crashes its process, as sqlite-vec 0.1.9 does when it compares text with NULL.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Cluster } from '#test/e2e/support/cluster.ts';
+import { Cluster } from '#test/harness/cluster.ts';
 
 const search = "SELECT rowid FROM v WHERE e MATCH '[1,1]' AND k = 1 AND label >= ?";
 const schema = [

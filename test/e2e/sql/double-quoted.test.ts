@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { appendFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { Cluster } from '#test/e2e/support/cluster.ts';
+import { Cluster } from '#test/harness/cluster.ts';
 
 const write = JSON.stringify([['INSERT INTO t (a, b) VALUES ("text", ?)', 1]]);
 

@@ -2,9 +2,10 @@
 // Legitimate writes succeed. Endless ones are stopped before they are logged and do no harm.
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { Cluster, eventually, steadyElectionMs } from '#test/e2e/support/cluster.ts';
-import type { HttpResponse } from '#test/e2e/support/request.ts';
 import { addUsers, assertReplicasMatch, login, writerPid } from '#test/e2e/support/writes.ts';
+import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import type { HttpResponse } from '#test/harness/request.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const counter = 'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c)';
 const endless = `INSERT INTO a ${counter} SELECT count(*) FROM c`;

@@ -5,11 +5,12 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { ClusterOverview } from '#base/json/cluster-overview.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { Cluster, eventually, steadyElectionMs, stockade } from '#test/e2e/support/cluster.ts';
-import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
 import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { endless, newUser, setUsers } from '#test/e2e/support/token-users.ts';
+import { Cluster, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 // Only `kill` may end a transaction: no time limit, and no election.
 const settings = `raft: { electionMs: ${steadyElectionMs} }

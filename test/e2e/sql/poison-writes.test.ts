@@ -2,8 +2,8 @@
 // Each is refused before it is logged, while another user's writes continue.
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { Cluster } from '#test/e2e/support/cluster.ts';
 import { addUsers, login } from '#test/e2e/support/writes.ts';
+import { Cluster } from '#test/harness/cluster.ts';
 import { expensiveWrites } from '#test/support/expensive-writes.ts';
 
 const endless = 'WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c)';

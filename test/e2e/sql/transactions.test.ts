@@ -4,10 +4,10 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { after, before, test } from 'node:test';
 import { ClientPace } from '#test/e2e/support/client-pace.ts';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
-import { waitUntilReady } from '#test/e2e/support/manual-cluster.ts';
-import type { HttpResponse } from '#test/e2e/support/request.ts';
 import { assertReplicasMatch, writerPid } from '#test/e2e/support/writes.ts';
+import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
+import type { HttpResponse } from '#test/harness/request.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 let cluster: Cluster;
 

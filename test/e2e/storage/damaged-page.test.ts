@@ -7,8 +7,10 @@ import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import { systemFiles } from '#base/io/file-system.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
-import { Cluster, eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { retryDuringElection } from '#test/harness/retry.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 /** Overwrites the first page of a table on a stopped or idle node. */
 const corruptPage = (data: string, table: string): void => {

@@ -1,10 +1,12 @@
 // Locking, quota and concurrent schema changes on a single node.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Cluster, eventually, retryUntilReady } from '#test/e2e/support/cluster.ts';
 import { childOf } from '#test/e2e/support/process-tree.ts';
 import { killPid } from '#test/e2e/support/run-node.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { RunningCommand } from '#test/harness/command.ts';
+import { retryUntilReady } from '#test/harness/retry.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 test('a single node and its data directory', async (t) => {
   const cluster = await Cluster.startWith('db:\n  quotaBytes: 2000000\n', [], 1);

@@ -6,10 +6,12 @@ import { test } from 'node:test';
 import { systemFiles } from '#base/io/file-system.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
-import { Cluster, eventually, retryDuringElection } from '#test/e2e/support/cluster.ts';
 import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
 import { writerPid } from '#test/e2e/support/writes.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { RunningCommand } from '#test/harness/command.ts';
+import { retryDuringElection } from '#test/harness/retry.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { mountSmallDisk } from '#test/support/small-disk.ts';
 
 const straceProgram = '/usr/bin/strace';

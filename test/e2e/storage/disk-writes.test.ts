@@ -5,7 +5,8 @@ import { spawn, spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
-import { Cluster, eventually } from '#test/e2e/support/cluster.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 const straceProgram = '/usr/bin/strace';
 const writes = 200;

@@ -14,8 +14,8 @@ import { systemFiles } from '#base/io/file-system.ts';
 import { logIndex, term } from '#raft/types.ts';
 import { encodeBatch } from '#replication/raft-log/log-record.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { Cluster, stockade } from '#test/e2e/support/cluster.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { RunningCommand, stockade } from '#test/harness/command.ts';
 
 const cluster = await Cluster.startFromNothing(1);
 after(() => cluster.remove());

@@ -9,7 +9,9 @@ import { openDirectoryStore } from '#backup/store/directory-store.ts';
 import { systemFiles } from '#base/io/file-system.ts';
 import { version } from '#base/version.ts';
 import { fileOf } from '#test/db/load/support.ts';
-import { Cluster, eventually, stockade } from '#test/e2e/support/cluster.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
+import { eventually } from '#test/harness/wait.ts';
 
 /** The file `expected.json`. */
 export interface ReleaseData {

@@ -14,9 +14,10 @@ import { readDirectoryIdentity } from '#config/data-directory/node-files.ts';
 import { contentHashOf } from '#test/backup/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
-import { freePortBase, retryUntilReady, stockade } from '#test/e2e/support/cluster.ts';
-import { sendRequest } from '#test/e2e/support/request.ts';
-import { RunningCommand } from '#test/e2e/support/running-command.ts';
+import { RunningCommand, stockade } from '#test/harness/command.ts';
+import { freePortBase } from '#test/harness/ports.ts';
+import { sendRequest } from '#test/harness/request.ts';
+import { retryUntilReady } from '#test/harness/retry.ts';
 import { filesWith, secretsIn } from '#test/support/secret-files.ts';
 import type { ReleaseData } from './release-data-main.ts';
 

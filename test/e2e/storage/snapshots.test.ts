@@ -6,8 +6,9 @@ import { cpSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setInterval } from 'node:timers/promises';
-import { Cluster, eventually, timeoutMs } from '#test/e2e/support/cluster.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
+import { Cluster } from '#test/harness/cluster.ts';
+import { eventually, timeoutMs } from '#test/harness/wait.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 
 // Copies of a data directory must be private too.

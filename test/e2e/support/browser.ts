@@ -3,7 +3,9 @@ import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { type Browser, type BrowserContextOptions, chromium, type Page } from 'playwright-core';
-import { type Cluster, retryUntilReady, timeoutMs } from './cluster.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { retryUntilReady } from '#test/harness/retry.ts';
+import { timeoutMs } from '#test/harness/wait.ts';
 
 /** Starts the Chromium on PATH. A missing one is an error, never a reason to skip a test. */
 export const launchBrowser = (): Promise<Browser> => {

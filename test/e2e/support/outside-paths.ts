@@ -1,7 +1,7 @@
 // A cluster that depends on many paths outside its data directories.
 import { mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { eventually } from './cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import type { FaultyCluster } from './faulty-cluster.ts';
 
 /** Runs the nodes with a store and with audit logs elsewhere, and waits for the first backup. */

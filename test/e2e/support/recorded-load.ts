@@ -4,11 +4,12 @@
 // Every write also inserts its ID in the same transaction, so its outcome can be determined even if
 // the response was lost.
 import assert from 'node:assert/strict';
+import type { Cluster } from '#test/harness/cluster.ts';
+import type { HttpResponse } from '#test/harness/request.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { isLinearizable, type Operation } from '#test/sim/linearizability.ts';
 import { type Input, modelFor } from '#test/sim/workload.ts';
 import { ClientPace } from './client-pace.ts';
-import { type Cluster, eventually } from './cluster.ts';
-import type { HttpResponse } from './request.ts';
 
 const keys = ['register-1', 'register-2', 'list-1', 'list-2'] as const;
 

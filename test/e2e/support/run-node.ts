@@ -1,8 +1,8 @@
 // Starts and stops individual nodes of a cluster that runs with --no-restart.
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { TestContext } from 'node:test';
+import { eventually } from '#test/harness/wait.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
-import { eventually } from './cluster.ts';
 import { runtimeOf } from './old-release.ts';
 
 /** Starts a node that is stopped when the test ends. */

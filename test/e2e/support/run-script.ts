@@ -1,8 +1,8 @@
 // Runs the shell commands of a guide against a cluster.
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
+import type { Cluster } from '#test/harness/cluster.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
-import type { Cluster } from './cluster.ts';
 
 /** Returns the standard output of Bash. @throws at the first command that fails */
 export const runScript = async (

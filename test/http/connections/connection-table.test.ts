@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { Socket } from 'node:net';
 import { test } from 'node:test';
 import { ConnectionTable } from '#http/connections/connection-table.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { openTestApiServer, testUsers } from '#test/http/test-api-server.ts';
 import {
   credentialsOf,

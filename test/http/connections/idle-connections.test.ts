@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import type { TLSSocket } from 'node:tls';
 import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 import { secondsUntilProbe } from '#test/support/tcp-keepalive.ts';
 

@@ -8,7 +8,7 @@ import { connect } from 'node:tls';
 import { withTimeout } from '#base/io/timers.ts';
 import { keepAliveTimeoutMs } from '#base/limits.ts';
 import { idleConnectionMs } from '#http/limits.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { basic, openTestApiServer, testPassword } from '#test/http/test-api-server.ts';
 
 /** Gives up long before the keep-alive timeout, which would end a faulty wait by itself. */

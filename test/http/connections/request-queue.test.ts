@@ -5,7 +5,7 @@ import type { Socket } from 'node:net';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
 import { pipelinedRequestsMax } from '#http/limits.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import {
   basic,
   openTestApiServer,

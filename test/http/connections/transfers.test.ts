@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { requestTimeoutMs } from '#base/limits.ts';
 import { bodyBytesPerSecondMin, connectionCheckMs } from '#http/limits.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { metricOf, openTls, queryRequest } from '#test/http/raw-client.ts';
 import { openTestApiServer, type TestApiServer } from '#test/http/test-api-server.ts';
 

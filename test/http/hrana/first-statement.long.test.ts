@@ -1,7 +1,7 @@
 // BEGIN and the statement after it share one call to the leader, with the results of two.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { openTestApiServer, testUsers } from '../test-api-server.ts';
 import { codesOf, execute, HranaClient } from './client.ts';
 

@@ -8,8 +8,8 @@ import type { ClientOptions } from 'ws';
 import { userNameFrom } from '#base/identity/names.ts';
 import { bodyBytesMax } from '#base/limits.ts';
 import { identifyUser } from '#security/tls/peer-identity.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
 import { expiringIn, newUser } from '#test/e2e/support/token-users.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { issueUser } from '#test/security/tls/test-pki.ts';
 import { metricOf } from '../raw-client.ts';
 import {

@@ -12,7 +12,7 @@ import {
   unreadRefillBytesPerMs,
 } from '#http/limits.ts';
 import { BodyDiscarder } from '#http/plugins/bodies.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { basic, openTestApiServer, testPassword } from '#test/http/test-api-server.ts';
 
 /** A client that announced an oversized body and was refused before sending it. */

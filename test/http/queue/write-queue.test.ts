@@ -5,7 +5,7 @@ import type { QueueSettings } from '#config/settings.ts';
 import type { QueueFailure } from '#http/queue/write-queue.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { queueDefaults } from '#test/config/support.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import {
   jsonOf,
   openTestApiServer,

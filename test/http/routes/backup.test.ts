@@ -10,7 +10,7 @@ import Database from 'better-sqlite3';
 import { CodedError } from '#base/errors.ts';
 import type { ByteSource } from '#http/backend.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import {
   basic,
   jsonOf,

@@ -5,7 +5,7 @@ import { request as httpsRequest } from 'node:https';
 import { type TestContext, test } from 'node:test';
 import { cryptoRandom } from '#base/io/random.ts';
 import { newToken } from '#security/auth/credentials.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import {
   basic,
   openTestApiServer,

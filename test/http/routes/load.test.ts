@@ -7,7 +7,7 @@ import { type TestContext, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { CodedError } from '#base/errors.ts';
 import { fileOf } from '#test/db/load/support.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import {
   basic,
   jsonOf,

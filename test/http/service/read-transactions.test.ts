@@ -1,7 +1,7 @@
 // Read-only transactions in both APIs, and the read level of libSQL clients.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { batch, codesOf, execute, HranaClient } from '../hrana/client.ts';
 import { type TestApiServer, testUsers } from '../test-api-server.ts';
 import { openServerPair, rowsSql, write } from './server-pair.ts';

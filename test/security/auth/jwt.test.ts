@@ -6,7 +6,7 @@ import { decodeJwt, SignJWT, UnsecuredJWT } from 'jose';
 import { openAuth } from '#security/auth/auth.ts';
 import { lenientRules, parseAuthFile } from '#security/auth/auth-file.ts';
 import { fetchPauseMs, keysAgeMsMax } from '#security/auth/jwt/issuer-keys.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { SocketClient } from '#test/http/hrana/socket-client.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 import { newSigningKey, OidcIssuer } from './oidc-issuer.ts';

@@ -5,7 +5,7 @@ import { Agent, createServer, type Server } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import Provider, { type Adapter } from 'oidc-provider';
 import { clusterIdFrom } from '#base/identity/names.ts';
-import { sendRequest } from '#test/e2e/support/request.ts';
+import { sendRequest } from '#test/harness/request.ts';
 import { createAuthority, issueHttps } from '#test/security/tls/test-pki.ts';
 
 const audience = 'https://stockade.test';

@@ -22,7 +22,7 @@ import {
   ReserveFile,
   reserveFileName,
 } from '#server/disk/disk-space.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { createDriver } from '#test/replication/events.ts';
 
 const mib = 1024 * 1024;

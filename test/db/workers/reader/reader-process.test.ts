@@ -10,7 +10,7 @@ import { systemEffects } from '#base/io/effects.ts';
 import { type ReaderProcess, startReaderProcess } from '#db/workers/reader/reader-process.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
-import { eventually } from '#test/e2e/support/cluster.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { testProgramOptions } from '#test/support/programs.ts';
 
 const directoryWithDatabase = (t: TestContext): string => {

@@ -9,12 +9,14 @@
 // receive has to leave by itself, which it does when no quorum responds (CheckQuorum, 6.2).
 import { invariant } from '#base/invariant.ts';
 import { appendAsLeader, updateFollowers } from './append.ts';
+import { delayCampaigns, tickCampaignDelay } from './campaign-delay.ts';
 import { isVoter } from './configuration.ts';
 import { clearLoadRequests } from './entry-loads.ts';
-import { announcementBurst, messageNumberMax, stepDownTimeouts } from './limits.ts';
+import { announcementBurst, electionBackoffMax, messageNumberMax } from './limits.ts';
 import { quorumVote } from './quorum.ts';
 import {
   type CandidateState,
+  hasRecentLeader,
   type LeaderState,
   leaderOf,
   membershipOf,
@@ -43,15 +45,11 @@ export const campaign = (state: RaftState): void => {
   tallyVotes(state);
 };
 
-/**
- * Ends this node's leadership without a successor. The node goes on voting, but its next campaign
- * is delayed until another has led: it has the longest log, and would often win again. The delay
- * is bounded, and like any timeout it has no bearing on safety.
- */
+/** Ends this node's leadership without a successor. The node goes on voting. */
 export const stepDown = (state: RaftState): void => {
   if (state.role.kind !== 'leader') return;
   becomeFollower(state, state.term, undefined);
-  state.campaignDelayTicks = stepDownTimeouts * state.options.electionTicks;
+  delayCampaigns(state);
 };
 
 /** Campaigns in a new term (3.4). `transfer` is set if the leader requested it (3.10). */
@@ -126,9 +124,16 @@ export const countOwnVote = (state: RaftState): void => {
 /** Advances a non-leader's election timer, and campaigns when it expires. */
 export const tickElection = (state: RaftState): void => {
   state.electionElapsedTicks += 1;
-  if (state.campaignDelayTicks > 0) state.campaignDelayTicks -= 1;
-  else if (state.electionElapsedTicks >= state.electionTimeoutTicks) campaign(state);
+  if (hasRecentLeader(state) || tickCampaignDelay(state)) return;
+  if (state.electionElapsedTicks >= state.electionTimeoutTicks * backoffOf(state)) campaign(state);
 };
+
+/**
+ * The factor of the timeout. Votes wait for a disk, so a fixed timeout would end every election
+ * before the votes of slow disks arrive. One failure is usually a split vote, and does not count.
+ */
+const backoffOf = ({ leaderlessTerms }: RaftState): number =>
+  Math.min(2 ** Math.max(0, leaderlessTerms - 1), electionBackoffMax);
 
 /** Advances a leader's timers. */
 export const tickLeader = (state: RaftState, role: LeaderState): void => {

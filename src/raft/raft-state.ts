@@ -141,8 +141,10 @@ export interface RaftState {
   electionElapsedTicks: number;
   /** The current randomized election timeout (3.4). */
   electionTimeoutTicks: number;
-  /** Ticks for which a timeout starts no campaign, because this node has stepped down. */
-  campaignDelayTicks: number;
+  /** The terms that this node has entered since it last knew a leader. */
+  leaderlessTerms: number;
+  /** See campaign-delay.ts. It applies only while the commit index is the same. */
+  campaignDelay: { readonly commitIndex: LogIndex; ticksLeft: number } | undefined;
   /** The term in which the loss of acknowledged entries was last reported. */
   lostLogTerm: Term | undefined;
   softState: SoftState;
@@ -206,7 +208,8 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
     appliedIndex: start.appliedIndex,
     role: { kind: 'follower', leader: undefined },
     electionElapsedTicks: 0,
-    campaignDelayTicks: 0,
+    leaderlessTerms: 0,
+    campaignDelay: undefined,
     electionTimeoutTicks: randomElectionTimeout(options),
     softState: { role: 'follower', term: hardState.term, leader: undefined },
     lostLogTerm: undefined,
@@ -276,6 +279,10 @@ export const leaderOf = (state: RaftState): NodeId | undefined => {
       return unreachable(state.role);
   }
 };
+
+/** Whether a leader was heard within the minimum election timeout. */
+export const hasRecentLeader = (state: RaftState): boolean =>
+  leaderOf(state) !== undefined && state.electionElapsedTicks < state.options.electionTicks;
 
 /** The configuration in effect: the latest in the log (4.1). */
 export const membershipOf = (state: RaftState): Membership => state.history.latest.membership;

@@ -19,6 +19,7 @@ const enterTerm = (state: RaftState, term: Term): void => {
   invariant(term > state.term, 'the term increases');
   state.term = term;
   state.votedFor = undefined;
+  state.leaderlessTerms += 1;
 };
 
 /** Follows `leader`, or waits for one. */
@@ -28,7 +29,7 @@ export const becomeFollower = (state: RaftState, term: Term, leader: NodeId | un
   if (term !== state.term) enterTerm(state, term);
   if (leader !== undefined) {
     state.termFloor = undefined;
-    state.campaignDelayTicks = 0;
+    state.leaderlessTerms = 0;
   }
   state.role = { kind: 'follower', leader };
 };
@@ -59,6 +60,7 @@ export const becomeLeader = (state: RaftState): LeaderState => {
   invariant(state.votedFor === state.self, 'a leader voted for itself');
   invariant(state.persistence.durable.term === state.term, "a leader's term is on its disk");
   leaveRole(state);
+  state.leaderlessTerms = 0;
   const barrierIndex: LogIndex = indexAfter(state.log.lastIndex);
   const role: LeaderState = {
     kind: 'leader',

@@ -13,7 +13,7 @@ import { receiveVoteReply } from '#raft/handlers/vote-reply.ts';
 import { receiveVoteRequest } from '#raft/handlers/vote-request.ts';
 import { type Message, messageProblem } from './message.ts';
 import { raiseAlarm } from './outbox.ts';
-import { leaderOf, type RaftState, send } from './raft-state.ts';
+import { hasRecentLeader, type RaftState, send } from './raft-state.ts';
 import { becomeFollower } from './role.ts';
 
 /** Handles one message. The sender need not be a member. */
@@ -24,19 +24,13 @@ export const step = (state: RaftState, message: Message): void => {
     return;
   }
   if (message.term > state.term) {
+    // Such a candidate is partitioned or removed, and must not disrupt the leader (4.2.3).
     if (message.kind === 'vote-request' && !message.transfer && hasRecentLeader(state)) return;
     if (advancesTerm(message)) becomeFollower(state, message.term, undefined);
   }
   if (message.term < state.term && !isValidFromStaleTerm(message)) rejectStaleTerm(state, message);
   else receive(state, message);
 };
-
-/**
- * Whether a leader was heard within the minimum election timeout. If so, a candidate is partitioned
- * or removed and must not disrupt that leader (4.2.3).
- */
-const hasRecentLeader = (state: RaftState): boolean =>
-  leaderOf(state) !== undefined && state.electionElapsedTicks < state.options.electionTicks;
 
 /** PreVote requests and grants name a future term and do not advance the current one (9.6). */
 const advancesTerm = (message: Message): boolean => {

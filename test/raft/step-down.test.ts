@@ -2,8 +2,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { stepDownTimeouts } from '#raft/limits.ts';
-import { indexZero, term } from '#raft/types.ts';
-import { a, b, createLeaderOfThree, type LoneNode } from './lone-node.ts';
+import { term } from '#raft/types.ts';
+import {
+  a,
+  appendMessage,
+  b,
+  createLeaderOfThree,
+  entryAt,
+  heartbeatMessage,
+  type LoneNode,
+} from './lone-node.ts';
 
 const electionTicks = 10;
 
@@ -35,16 +43,18 @@ test('it keeps voting, and campaigns again after a bounded time', () => {
   assert.equal(ticksUntilCampaign(node), stepDownTimeouts * electionTicks + 1);
 });
 
-test('once another node has led, its timeout is the ordinary one', () => {
+test('it still waits after a successor that has committed nothing', () => {
   const node = createFormerLeader();
-  node.receive({
-    kind: 'heartbeat',
-    from: b,
-    to: a,
-    term: term(3),
-    commitIndex: indexZero,
-    readContext: 0,
-  });
+  for (let tick = 0; tick < 2 * stepDownTimeouts * electionTicks; tick++) {
+    node.receive(heartbeatMessage(3, 2));
+    node.raft.tick();
+  }
+  assert.ok(ticksUntilCampaign(node) > stepDownTimeouts * electionTicks);
+});
+
+test('once a successor has committed an entry, its timeout is the ordinary one', () => {
+  const node = createFormerLeader();
+  node.receive(appendMessage({ term: 3, prev: [2, 2], entries: [entryAt(3, 3)], commit: 3 }));
   node.raft.stepDown();
   assert.equal(node.raft.softState.leader, b, 'a follower ignores the call');
   assert.ok(ticksUntilCampaign(node) < 2 * electionTicks);

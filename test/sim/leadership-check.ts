@@ -16,6 +16,8 @@ const settleSeconds = 45;
 const writePauseSecondsMax = 15;
 /** A few rounds of an election. */
 const readPauseSecondsMax = 8;
+/** An election that needs slow disks, whose rounds become longer until the votes arrive in time. */
+const electionSecondsMax = 20;
 
 /** What happened after the faults began. Times are in seconds. */
 interface Observation {
@@ -75,7 +77,13 @@ const observe = (world: World, clients: Workload, seconds: number): Observation 
   const changesAt: number[] = [];
   const pause = { write: 0, read: 0 };
   const last = { write: 0, read: 0, completed: clients.completed, elections: checks.leaders.size };
-  for (let at = 0; at < seconds && queue.runNext(); at = (queue.now - startMs) / secondMs) {
+  let ledAt = 0;
+  // An election that is under way at the end gets its time too.
+  const isOver = (at: number): boolean =>
+    at >= seconds && (ledAt === at || at - ledAt > electionSecondsMax);
+  for (let at = 0; !isOver(at) && queue.runNext(); ) {
+    at = (queue.now - startMs) / secondMs;
+    if (leadersOf(world).length > 0) ledAt = at;
     if (checks.leaders.size > last.elections) changesAt.push(at);
     if (changesAt.length === 0 && at > unchangedSeconds && at - last.read < 1) break;
     if (clients.completed > last.completed) last.write = at;
@@ -116,8 +124,7 @@ const problemOf = (
   const mayHideHang = faults.some(
     ({ node, kind }) => kind === 'a hung log' && node !== firstLeader,
   );
-  const mayLackLeader = !isQuorumFit && (mayHideHang || mayStillElect(observation, faults));
-  if (leader === undefined && !mayLackLeader) return 'no leader is left';
+  if (leader === undefined && (isQuorumFit || !mayHideHang)) return 'no leader is left';
   if (!isQuorumFit) return undefined;
 
   if (writePause > writePauseSecondsMax * Math.max(1, hidden.length))
@@ -141,16 +148,6 @@ const lateChangesMax = (
   if (writePause > 60) return minutes * Math.max(1, voters.length - 2);
   return faults.some(isHidden) ? minutes : 0;
 };
-
-/**
- * After a minute without writes, the voters search for a better leader. If votes take longer to
- * sync than an election lasts, that needs many rounds, and the observation may end among them.
- */
-const mayStillElect = (
-  { writePause, readPause }: Observation,
-  faults: readonly SlowFault[],
-): boolean =>
-  writePause > 60 && readPause < 60 && faults.some(({ kind }) => kind === 'syncs of 2 s');
 
 const secondsToObserve = (faults: readonly SlowFault[]): number =>
   faults.some(isHidden) ? observedSecondsIfHidden : observedSeconds;

@@ -137,6 +137,14 @@ test('an impaired leader does not hand back every minute to a node that fails wh
   ]);
 });
 
+test('a leader that stepped down lets others campaign while its successor commits nothing', () => {
+  runWithSlowFaults(415_564_666);
+});
+
+test('an election ends although its votes take longer to sync than its timeout', () => {
+  for (const seed of [5019, 7180]) runWithSlowFaults(seed);
+});
+
 test('the same seed gives the same run', () => {
   const [first, second] = [1, 2].map(() =>
     runSeed({ seed: 77, workload: 'sequencer', steps, trace: true }),

@@ -18,7 +18,7 @@ const faultTable = {
   /** An append, or any write to the data directory, does not return. */
   logStalled: { rank: ranks.cannotVote, movesLeader: true },
   diskFull: { rank: ranks.cannotVote, movesLeader: true },
-  /** A vote is synced before it is sent, so every election would time out. */
+  /** A vote is synced before it is sent, so an election would need several rounds. */
   syncOutlastsElection: { rank: ranks.cannotVote, movesLeader: false },
 
   /** The writer, an API server or a reader that writes wait for has work, and does none. */

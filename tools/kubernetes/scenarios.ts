@@ -1,6 +1,8 @@
 // What happens to a release. Each scenario begins and ends with three healthy voters.
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
+import { paths } from '#cli/kubernetes/paths.ts';
+import { snapshotsDirectory } from '#db/storage/generations.ts';
 import type { AdminMember, AdminStatus } from '#protocol/admin-rpc.ts';
 import type { Application } from './application.ts';
 import { commandsOf, type Operator, say, waitUntil } from './operator.ts';
@@ -156,6 +158,18 @@ const loseTwo = async (operator: Operator, application: Application): Promise<vo
   say(await operator.follow('recover'));
 };
 
+/** Takes the volume of the pod that rebuilds the cluster, before another pod has its snapshot. */
+const loseCreator = async (operator: Operator): Promise<void> => {
+  const pauseAtSnapshot = `until [ -n "$(ls ${snapshotsDirectory(paths.data)})" ]; do sleep 0.05; done
+kill -STOP "$(cat ${paths.nodePid})"`;
+  await waitUntil('stockade-0 is paused while it creates the first snapshot', () =>
+    operator.read('kubectl exec -i stockade-0 -- sh 2> /dev/null', pauseAtSnapshot),
+  );
+  await loseVolumes(operator, ['stockade-0']);
+  for (const pod of voters.slice(1))
+    await waitForLog(operator, pod, /rebuild_failed.*empty data directories/);
+};
+
 const loseAll = async (operator: Operator, application: Application): Promise<void> => {
   await operator.follow('backups');
   await waitUntil('the store can be restored', () =>
@@ -165,6 +179,8 @@ const loseAll = async (operator: Operator, application: Application): Promise<vo
   say(`  until now: ${await application.verify(false)}`);
   await operator.run(`${commandsOf('rebuild')} --grace-period=1`);
   await application.allowLossOfLastWrites();
+  await loseCreator(operator);
+  await operator.follow('rebuild');
   await waitForLog(operator, 'stockade-0', /rebuilding the cluster from its store/);
 };
 

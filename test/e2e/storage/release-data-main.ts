@@ -57,6 +57,17 @@ const record = async (path: string, sql: string, headers = {}): Promise<void> =>
   requests.push({ path, body, headers, response: await post(path, body, headers) });
 };
 
+/** Its result stays in the database, and answers a repeat. */
+const recordRepeatable = async (key: string, sql: string): Promise<void> => {
+  const path = '/v3/repeatable';
+  const body = JSON.stringify({ requests: [{ type: 'execute', stmt: { sql } }, { type: 'close' }] });
+  const refusal = await cluster.request(0, path, { body, headers: { 'idempotency-key': key } });
+  const first = { 'idempotency-key': key, 'stockade-mark': String(refusal.headers['stockade-mark']) };
+  await post(path, body, first);
+  const headers = { ...first, 'stockade-repeat': '1' };
+  requests.push({ path, body, headers, response: await post(path, body, headers) });
+};
+
 const schema = `CREATE TABLE item (id INTEGER PRIMARY KEY, value, at DEFAULT CURRENT_TIMESTAMP);
   CREATE INDEX item_value ON item (value);
   CREATE VIRTUAL TABLE words USING fts5(text);
@@ -84,6 +95,8 @@ const writeEverything = async (round: string): Promise<void> => {
   await post(`/db/transaction/${id}`, `["INSERT INTO ${round} VALUES (1)"]`);
   await post(`/db/transaction/${id}/commit`);
   await record('/db/execute', `INSERT INTO ${round} VALUES (2)`, { 'idempotency-key': round });
+  await recordRepeatable(`${round}-row`, 'INSERT INTO item (value) VALUES (random()) RETURNING *');
+  await cluster.execute(0, ['ANALYZE']);
   await cluster.execute(0, ['VACUUM']);
 };
 
@@ -93,6 +106,7 @@ const passwords = { admin: cluster.password, reader: await run(...addUser) };
 await cluster.execute(0, ['CREATE VIEW item_ids AS SELECT id FROM item']);
 const rules = ['--views', 'item_ids', '--schema', '--audit-reads'];
 await run('user', 'add', 'analyst', '--perms', 'query', '--generate', ...rules, '--data', node);
+await run('deny', '--user', 'analyst', '--data', node);
 await cluster.stop();
 cpSync(database, `${database}.before`, { recursive: true });
 

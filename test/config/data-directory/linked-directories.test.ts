@@ -68,7 +68,11 @@ test('run, check and recover name the link and advise a mount, and delete nothin
 
 test('run and check refuse a store in a directory that the node empties, and delete nothing', async (t) => {
   const { config, data } = await prepareNode();
-  const [path, file] = [join(data, 'backups'), join(dirname(config), 'store.json')];
+  // As when the data directory is on another disk.
+  const link = join(dirname(config), 'link');
+  mkdirSync(data, { mode: 0o700, recursive: true });
+  symlinkSync(data, link);
+  const [path, file] = [join(link, 'backups'), join(dirname(config), 'store.json')];
   mkdirSync(path, { mode: 0o700, recursive: true });
   writeFileSync(join(path, 'precious'), '');
   writeFileSync(file, JSON.stringify({ type: 'directory', path }), { mode: 0o600 });

@@ -237,8 +237,8 @@ export class AuthorityDirectory {
     );
     const certificate = parseCertificate(pem);
     const keyPin = keyPinOf(certificate);
-    if (holder.kind === 'user' && this.denied.read().some((denied) => denied.keyPin === keyPin)) {
-      const message = `this key of ${formatHolder(holder)} was denied, and may be stolen`;
+    if (holder.kind === 'user' && this.#isBarred(keyPin)) {
+      const message = `this key of ${formatHolder(holder)} was denied or revoked, and may be stolen`;
       throw new CodedError('safety_check', message, {
         hint: 'use a new key: omit --reuse-key, or run `stockade-certs csr` in an empty directory',
       });
@@ -254,6 +254,20 @@ export class AuthorityDirectory {
       keyPin,
     });
     return pem;
+  }
+
+  /** The serial numbers of the certificates that were revoked here, or denied by the cluster. */
+  withdrawnSerials(): ReadonlySet<string> {
+    const deniedPins = new Set(this.denied.read().map(({ keyPin }) => keyPin));
+    const denied = this.issued.read().filter(({ keyPin }) => deniedPins.has(keyPin));
+    return new Set([...this.revoked.read(), ...denied].map(({ serial }) => serial));
+  }
+
+  /** Revoking a certificate that has been replaced says nothing against its key. */
+  #isBarred(keyPin: string): boolean {
+    const withdrawn = this.withdrawnSerials();
+    const records = this.issued.read().filter((record) => record.keyPin === keyPin);
+    return records.length > 0 && records.every(({ serial }) => withdrawn.has(serial));
   }
 
   /** Like {@link issue}, for a new key. */

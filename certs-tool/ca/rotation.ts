@@ -176,7 +176,7 @@ const untilAllPass = async (
 
 /** @throws CodedError `safety_check` if a user still has a certificate of an older CA */
 const requireUsersRenewed = (authority: AuthorityDirectory, generation: number): void => {
-  const revoked = new Set(authority.revoked.read().map(({ serial }) => serial));
+  const revoked = authority.withdrawnSerials();
   const newest = new Map(authority.issued.read().map((record) => [record.holder, record]));
   const users = [...newest.values()]
     .filter((record) => record.holder.startsWith('user:') && record.generation !== generation)

@@ -25,7 +25,7 @@ export const list = new Command('list')
   .addOption(jsonOption)
   .action((options) => {
     const directory = AuthorityDirectory.open(options.authority);
-    const revoked = new Set(directory.revoked.read().map(({ serial }) => serial));
+    const revoked = directory.withdrawnSerials();
     const rows = directory.issued.read().map((record) => {
       const validity = Date.parse(record.notAfter) <= Date.now() ? 'expired' : 'active';
       return { ...record, state: revoked.has(record.serial) ? 'revoked' : validity };

@@ -252,6 +252,22 @@ test('a serial or file revokes one certificate, and a holder revokes all active 
   assert.equal(runFailing(workspace, 'revoke', 'first.crt').code, 'safety_check');
 });
 
+test('a key is certified again until all its certificates are revoked', (context) => {
+  const workspace = workspaceWithNode(context);
+  workspace.run('client', 'ada');
+  copyFileSync('certs/ada/user.ada.crt', 'first.crt');
+  const { publicKey } = new X509Certificate(readText('first.crt'));
+  const certify = () =>
+    AuthorityDirectory.open('authority').issue({ kind: 'user', name: 'ada' }, publicKey, {
+      hosts: [],
+    });
+  certify();
+  workspace.run('revoke', 'first.crt');
+  certify();
+  workspace.run('revoke', 'user:ada');
+  assert.throws(certify, { code: 'safety_check' });
+});
+
 test('the lock of a live process is respected and a stale lock is taken over', (context) => {
   workspaceWithNode(context);
   const lock = () => AuthorityDirectory.open('authority').withLock(() => undefined);

@@ -5,13 +5,11 @@
 import { X509Certificate } from 'node:crypto';
 import { resolve } from 'node:path';
 import { InvalidArgumentError } from '@commander-js/extra-typings';
-import { CodedError, messageOf } from '#base/errors.ts';
+import { CodedError } from '#base/errors.ts';
 import { type ClusterId, clusterIdFrom, isUserName } from '#base/identity/names.ts';
 import { systemFiles } from '#base/io/file-system.ts';
-import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
-import { findAdmissionPaths } from '#cli/admission/admit-command.ts';
 import { parseNodeName } from '#cli/options.ts';
-import { type TargetOptions, targetCommand, withTargetNode } from '#cli/target.ts';
+import { targetCommand, withTargetNode } from '#cli/target.ts';
 import { readPublicText } from '#config/data-directory/node-files.ts';
 import { closestName } from '#config/spelling.ts';
 import type { AdminDeny, DenialsInForce, DenyContext } from '#protocol/admin-rpc.ts';
@@ -21,6 +19,7 @@ import { certificateIdentityOf, keyPinOf, purpose } from '#security/tls/certific
 import { canonicalSerial, certificateIdOf } from '#security/tls/deny-list.ts';
 import { userIdentityOf } from '#security/tls/peer-identity.ts';
 import type { AdminClient } from './admin-client.ts';
+import { denyKeys } from './deny-keys.ts';
 import {
   describeCutoffs,
   describeOtherCredentials,
@@ -226,39 +225,12 @@ const denySubjects = async (
   ]);
 };
 
-/**
- * A new certificate for a stolen key would log in, so the local CA is told not to issue one.
- * Returns the holders of all its certificates, such as `user:app`.
- */
-const denyKeys = async (
-  options: TargetOptions,
-  targets: readonly DenyTarget[],
-): Promise<readonly string[]> => {
-  try {
-    const { issued, denied } = AuthorityDirectory.open(
-      (await findAdmissionPaths(options)).authority,
-    );
-    const records = issued.read().filter(({ holder }) => holder.startsWith('user:'));
-    const keyPins = new Set(denied.read().map(({ keyPin }) => keyPin));
-    for (const record of records) {
-      const serial = canonicalSerial(record.serial);
-      const isTarget = targets.some((one) => one.name === record.holder || one.serial === serial);
-      if (isTarget && !keyPins.has(record.keyPin)) denied.append(record);
-    }
-    return records.map(({ holder }) => holder);
-  } catch (error) {
-    printNotes([
-      `no CA was told of this denial: ${messageOf(error)}`,
-      '  keep the CA from renewing the stolen key, for example with: stockade-certs revoke user:NAME',
-    ]);
-    return [];
-  }
-};
-
 /** @throws CodedError `not_found` if the name is probably mistyped, and so locks out no thief */
 const requireKnownUser = (name: string, context: Context, holders: readonly string[]): void => {
   const present = context.users.map(({ username }) => username);
-  const earlier = [...holders, ...context.denied.map((denial) => denial.name)];
+  // Any other entry may be that of the same mistake.
+  const removed = context.denied.filter(({ issuer }) => issuer === removalMark);
+  const earlier = [...holders, ...removed.map((denial) => denial.name)];
   if (present.includes(name) || earlier.includes(userDenialName(name))) return;
   throw new CodedError('not_found', `there is no user ${name}, so no present user is locked out`, {
     hint: `Did you mean ${closestName(name, present)}? If ${name} was removed earlier, its certificates are now denied.`,

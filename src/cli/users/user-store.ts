@@ -4,10 +4,12 @@ import { dirname, join } from 'node:path';
 import { CodedError } from '#base/errors.ts';
 import { systemFiles } from '#base/io/file-system.ts';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
+import { denyKeys } from '#cli/cluster/deny-keys.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import { describeRemoval, describeUnrevoked, printNotes } from '#cli/cluster/revocation-report.ts';
-import { findTarget } from '#cli/target.ts';
+import { findTarget, type TargetOptions } from '#cli/target.ts';
 import { replicatedUsersMarker, type UsersChange } from '#protocol/admin-rpc.ts';
+import { userDenialName } from '#protocol/member.ts';
 import { removedUsers, usersDigest } from '#security/auth/auth-file.ts';
 import type { UserEntry } from '#security/auth/auth-file-schema.ts';
 import { bcryptCostOf } from '#security/auth/credentials.ts';
@@ -50,7 +52,8 @@ export const openUserStore = async (options: AuthFileOptions): Promise<UserStore
   if (options.file !== undefined && !isReplicated) return fileStore(path);
   for (const directory of directories) {
     try {
-      return await storeOfNode(directory, path);
+      const target = options.file === undefined ? options : { data: directory };
+      return await storeOfNode({ directory, target }, path);
     } catch (error) {
       if (!(error instanceof CodedError) || error.code !== 'unreachable') throw error;
     }
@@ -61,10 +64,17 @@ export const openUserStore = async (options: AuthFileOptions): Promise<UserStore
   });
 };
 
-/** The users of a running node. */
-const storeOfNode = async (directory: string, path: string): Promise<UserStore> => {
+interface RunningNode {
+  /** Its data directory. */
+  readonly directory: string;
+  /** How the command names it, which also leads to its CA. */
+  readonly target: TargetOptions;
+}
+
+const storeOfNode = async (running: RunningNode, path: string): Promise<UserStore> => {
+  const { directory } = running;
   const text = await withLocalNode(directory, (node) => node.getUsers());
-  const store = text === undefined ? fileStore(path) : clusterStore(directory, text);
+  const store = text === undefined ? fileStore(path) : clusterStore(running, text);
   return { ...store, node: directory };
 };
 
@@ -93,7 +103,7 @@ const fileStore = (path: string): UserStore => {
   };
 };
 
-const clusterStore = (directory: string, text: string): UserStore => ({
+const clusterStore = (running: RunningNode, text: string): UserStore => ({
   name: 'the cluster',
   exists: true,
   read: () => parseUsers(text),
@@ -102,15 +112,15 @@ const clusterStore = (directory: string, text: string): UserStore => ({
     for (let attempt = 1; ; attempt++) {
       const after = formatUsers(change(parseUsers(before)).map(withHashedPassword));
       try {
-        return await commit(directory, before, { text: after, basedOn: usersDigest(before) });
+        return await commit(running, before, { text: after, basedOn: usersDigest(before) });
       } catch (error) {
         const isConflict = error instanceof CodedError && error.code === 'users_changed';
         if (!isConflict || attempt === attemptsMax) throw error;
       }
-      before = (await withLocalNode(directory, (node) => node.getUsers())) ?? before;
+      before = (await withLocalNode(running.directory, (node) => node.getUsers())) ?? before;
     }
   },
-  replace: (users) => commit(directory, text, { text: formatUsers(users.map(withHashedPassword)) }),
+  replace: (users) => commit(running, text, { text: formatUsers(users.map(withHashedPassword)) }),
 });
 
 /** Plaintext passwords (`compat.plaintextPasswords`) never enter the Raft log. */
@@ -120,13 +130,22 @@ const withHashedPassword = (user: UserEntry): UserEntry => {
   return { ...user, password: hashPassword(password) };
 };
 
-const commit = async (directory: string, before: string, change: UsersChange): Promise<void> => {
+const commit = async (
+  { directory, target }: RunningNode,
+  before: string,
+  change: UsersChange,
+): Promise<void> => {
   const { removal, ...changed } = await withLocalNode(directory, (node) => node.setUsers(change));
   printNotes(
     removal === undefined
       ? describeUnrevoked(removedUsers(before, change.text), 'this node runs a release before 1.6')
       : describeRemoval(removal),
   );
+  const denials = (removal?.removed ?? []).map((user) => ({
+    name: userDenialName(user),
+    serial: '',
+  }));
+  if (denials.length > 0) await denyKeys(target, denials);
   const unconfirmed = [...new Set([...changed.unconfirmed, ...(removal?.unconfirmed ?? [])])];
   if (unconfirmed.length === 0) return;
   process.stderr.write(

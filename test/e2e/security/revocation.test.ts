@@ -385,13 +385,18 @@ test('REV-05 the CA does not certify a denied key again, but a new one', async (
       '--authority',
       authority.path,
     ]);
-  for (const option of ['--user', '--certificate']) {
-    // No user has this name, but the CA knows it, as it does that of a removed user.
+  const path = join(cluster.directory, 'former.crt');
+  await run('user', 'add', 'former', '--perms', 'query', '--generate');
+  // After its removal no user has this name, but the CA still knows it.
+  for (const command of [
+    ['user', 'remove', 'former'],
+    ['deny', '--user', 'former'],
+    ['deny', '--certificate', path],
+  ]) {
     const { cert, key } = issueOurs('former').tls;
-    const path = join(cluster.directory, 'former.crt');
     writeFileSync(path, cert);
     writeFileSync(path.replace(/crt$/, 'key'), key, { mode: 0o600 });
-    await run('deny', option, option === '--user' ? 'former' : path);
+    await run(...command);
     await assert.rejects(renew(path, '--reuse-key'), { code: 5, stderr: /user:former was denied/ });
     await renew(path);
   }
@@ -399,9 +404,11 @@ test('REV-05 the CA does not certify a denied key again, but a new one', async (
 
 test('REV-05 denying a mistyped name fails', async () => {
   const args = ['deny', '--user', 'deny-usr', '--config', nodeAt(follower).config];
-  const { code, stderr } = await stockade(args);
-  assert.equal(code, 1);
-  assert.match(stderr, /there is no user deny-usr.*Did you mean deny-user/s);
+  for (const attempt of ['first', 'repeated']) {
+    const { code, stderr } = await stockade(args);
+    assert.equal(code, 1, attempt);
+    assert.match(stderr, /there is no user deny-usr.*Did you mean deny-user/s);
+  }
 });
 
 test(

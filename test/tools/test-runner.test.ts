@@ -143,6 +143,15 @@ test('the fast suite covers every part, and the lists name no file that is gone'
   assert.deepEqual(lacking(listedPrefixes, allFiles), []);
 });
 
+test('a file that any election would fail is time-sensitive', () => {
+  const needsItsLeader = (file: string): boolean =>
+    /\bsteadyElectionMs\b|\.startSteady\(/.test(readFileSync(join(root, file), 'utf8'));
+  assert.deepEqual(
+    allFiles.filter((file) => needsItsLeader(file) && !isTimeSensitive(file)),
+    [],
+  );
+});
+
 test('the fast suite, the slow files and the simulator are required', () => {
   const files = [
     'raft/flow',

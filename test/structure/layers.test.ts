@@ -125,6 +125,7 @@ test('test has a directory for each part, and otherwise only those that span the
     'data',
     'docs',
     'e2e',
+    'harness',
     'orms',
     'sim',
     'structure',

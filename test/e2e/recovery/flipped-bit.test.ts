@@ -233,7 +233,7 @@ test(
     await nodes.sendSnapshot();
     const rightFile = nodes.databaseOf(1);
     await Promise.all(all.map(nodes.stop));
-    await Promise.all(all.map((at) => nodes.restart(at)));
+    await Promise.all(all.map((at) => nodes.cluster.node(at).restart()));
     await waitUntilReady(nodes.cluster, 0);
     assert.equal((await nodes.checked('GET')).result, 'no_majority');
     assert.equal(nodes.databaseOf(1), rightFile);

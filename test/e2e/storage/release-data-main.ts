@@ -60,9 +60,14 @@ const record = async (path: string, sql: string, headers = {}): Promise<void> =>
 /** Its result stays in the database, and answers a repeat. */
 const recordRepeatable = async (key: string, sql: string): Promise<void> => {
   const path = '/v3/repeatable';
-  const body = JSON.stringify({ requests: [{ type: 'execute', stmt: { sql } }, { type: 'close' }] });
+  const body = JSON.stringify({
+    requests: [{ type: 'execute', stmt: { sql } }, { type: 'close' }],
+  });
   const refusal = await cluster.request(0, path, { body, headers: { 'idempotency-key': key } });
-  const first = { 'idempotency-key': key, 'stockade-mark': String(refusal.headers['stockade-mark']) };
+  const first = {
+    'idempotency-key': key,
+    'stockade-mark': String(refusal.headers['stockade-mark']),
+  };
   await post(path, body, first);
   const headers = { ...first, 'stockade-repeat': '1' };
   requests.push({ path, body, headers, response: await post(path, body, headers) });

@@ -102,8 +102,8 @@ export const electionMutations: readonly Mutation[] = [
   {
     name: 'followers of a live leader vote',
     file: 'raft/step.ts',
-    find: 'leaderOf(state) !== undefined && state.electionElapsedTicks < state.options.electionTicks;',
-    replace: 'leaderOf(state) !== undefined && state.electionElapsedTicks < 0;',
+    find: '&& hasRecentLeader(state)) return;',
+    replace: '&& hasRecentLeader(state) && state.term < 0) return;',
   },
   {
     name: 'followers of a live leader do not vote in a transfer',

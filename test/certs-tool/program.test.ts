@@ -15,6 +15,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { userNameFrom } from '#base/identity/names.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { isSealedKey } from '#certs-tool/pki/sealed-key.ts';
 import { newPrivateKey } from '#security/tls/build-certificate.ts';
@@ -257,8 +258,9 @@ test('a key is certified again until all its certificates are revoked', (context
   workspace.run('client', 'ada');
   copyFileSync('certs/ada/user.ada.crt', 'first.crt');
   const { publicKey } = new X509Certificate(readText('first.crt'));
+  const holder = { kind: 'user', name: userNameFrom('ada') } as const;
   const certify = () =>
-    AuthorityDirectory.open('authority').issue({ kind: 'user', name: 'ada' }, publicKey, {
+    AuthorityDirectory.open('authority').issue(holder, publicKey, {
       hosts: [],
     });
   certify();

@@ -289,7 +289,7 @@ export const sections = {
     electionMs: integer(
       600,
       [100, 60_000],
-      'An election starts after one to two times this long without a leader.',
+      'An election starts after one to two times this long without a leader. Failed elections lengthen that.',
     ),
     catchUpMs: integer(
       40_000,

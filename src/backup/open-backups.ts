@@ -66,7 +66,7 @@ export const openBackups = ({
     const keepsRecord = config.backup.auto.rebuild || origin() !== undefined;
     return { cluster, record: keepsRecord ? { predecessor } : undefined };
   };
-  const store = () => readNodeStore(path, config.node.data, storeFile);
+  const store = () => readNodeStore(path, config.node, storeFile);
   const context = { ...node, ...effects, identity: archiveIdentity, store };
   const startJob = () => {
     const job = startArchiveJob();

@@ -18,6 +18,8 @@ import { closestName } from './spelling.ts';
 
 /** A node's settings as in settings.ts, with the defaults that depend on other settings. */
 export type NodeConfig = Settings & {
+  /** If `node.data` was set to a symbolic link, `data` is its target and `namedData` the link. */
+  readonly node: { readonly namedData: string };
   readonly http: { readonly advertise: Address };
   readonly peer: { readonly advertise: Address };
   readonly join: { readonly listen: Address };
@@ -69,7 +71,7 @@ export const parseConfig = (sources: ConfigSources): NodeConfig => {
 
 const withDependentDefaults = (given: Settings): Omit<NodeConfig, 'givenTexts'> => {
   const { http, peer, audit } = given;
-  const node = { ...given.node, data: followLink(given.node.data) };
+  const node = { ...given.node, data: followLink(given.node.data), namedData: given.node.data };
   return {
     ...given,
     node,

@@ -154,7 +154,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   );
   // An invalid store file stops the start, before the writer can empty a misplaced store.
   const { store } = config.backup.auto;
-  if (store !== undefined) readNodeStore(store, config.node.data, outsideFiles.storeFile);
+  if (store !== undefined) readNodeStore(store, config.node, outsideFiles.storeFile);
   // The writer changes the database as it opens it, which is before the log is opened.
   refuseNewerLog(files, join(config.node.data, 'raft'));
 

@@ -8,6 +8,7 @@ import { type FileReader, type FileSystem, readStart, systemFiles } from '#base/
 import { readPrivateFile } from '#base/io/private-path.ts';
 import { parseJsonFile } from '#base/json/schema.ts';
 import { closedObject, taggedUnion } from '#base/json/shapes.ts';
+import type { NodeConfig } from '#config/config.ts';
 import { isPrunedDirectory } from '#config/data-directory/linked-directories.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import type { BackupStore, S3Settings, StoreSettings } from './backup-store.ts';
@@ -127,10 +128,18 @@ export const readStoreSettings = (path: string, files: FileReader): StoreSetting
   };
 };
 
-/** As {@link readStoreSettings}, for the store of the node whose data directory is `data`. */
-export const readNodeStore = (path: string, data: string, files: FileReader): StoreSettings => {
+/**
+ * As {@link readStoreSettings}, for the store of a node. Only the texts of paths are compared,
+ * because resolving the store's would block the caller on a disk that hangs.
+ */
+export const readNodeStore = (
+  path: string,
+  { data, namedData }: NodeConfig['node'],
+  files: FileReader,
+): StoreSettings => {
   const store = readStoreSettings(path, files);
-  if (store.kind !== 'directory' || !isPrunedDirectory(data, store.path)) return store;
+  if (store.kind !== 'directory') return store;
+  if (![data, namedData].some((name) => isPrunedDirectory(name, store.path))) return store;
   throw invalidFile(
     path,
     `the node deletes the files in ${store.path}: move the store out of ${data}`,

@@ -37,7 +37,7 @@ export const checkBackupStore = async (
   const { store: path, rebuild } = backup.auto;
   if (path === undefined) return [];
   try {
-    const settings = readNodeStore(path, node.data, files);
+    const settings = readNodeStore(path, node, files);
     // Only a rebuild needs the key. Otherwise the operator may keep it off the node.
     if (rebuild) readIdentities(settings.identityFile, files);
     const passed = (who: string): CheckLine =>

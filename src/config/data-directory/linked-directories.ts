@@ -3,7 +3,7 @@
 
 import { join } from 'node:path';
 import { CodedError } from '#base/errors.ts';
-import { type FileSystem, resolveLinks } from '#base/io/file-system.ts';
+import type { FileSystem } from '#base/io/file-system.ts';
 
 /**
  * - `stored`: holds the node's data.
@@ -27,11 +27,9 @@ const directories: Readonly<Record<string, Use>> = {
   'spill/writer': 'scratch',
 };
 
-/** Whether the node deletes files at this absolute path. */
-export const isPrunedDirectory = (dataDirectory: string, path: string): boolean => {
-  const [data, real] = [resolveLinks(dataDirectory), resolveLinks(path)];
-  return Object.keys(directories).some((name) => `${real}/`.startsWith(join(data, name, '/')));
-};
+/** Whether the node deletes files at this absolute path. Links in the path are not resolved. */
+export const isPrunedDirectory = (dataDirectory: string, path: string): boolean =>
+  Object.keys(directories).some((name) => `${path}/`.startsWith(join(dataDirectory, name, '/')));
 
 /** @throws CodedError `data_directory_foreign`, which names the link */
 export const refuseLinkedDirectories = (dataDirectory: string, files: FileSystem): void => {

@@ -78,7 +78,7 @@ test('run and check refuse a store in a directory that the node empties, and del
   writeFileSync(file, JSON.stringify({ type: 'directory', path }), { mode: 0o600 });
   const options = ['--config', config, '--backup.auto.store', file, '--backup.auto.interval', '1h'];
   for (const name of ['run', 'check']) {
-    const command = new RunningCommand([name, ...options]);
+    const command = new RunningCommand([name, ...options, '--node.data', link]);
     t.after(() => command.stop());
     const [outcome] = await command.waitForOutput(/move the store out of|"serving"/);
     assert.equal(outcome, 'move the store out of');

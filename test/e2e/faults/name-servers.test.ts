@@ -1,6 +1,6 @@
 // Name servers that fail, in a network of the test's own.
 import assert from 'node:assert/strict';
-import { spawn, spawnSync } from 'node:child_process';
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -65,20 +65,18 @@ test('nodes that know each other by name', requirement, async (t) => {
     });
   });
 
-  const countInLogs = (text: string): number[] =>
-    ['stockade', 'n2'].map(
-      (name) => readFileSync(join(cwd, name, 'node.log'), 'utf8').split(text).length,
-    );
-  /** Does `act`, and waits until both nodes have logged `text` again. */
-  const waitForLogs = async (text: string, act: () => void): Promise<void> => {
+  const readLogs = (): string[] =>
+    ['stockade', 'n2'].map((name) => readFileSync(join(cwd, name, 'node.log'), 'utf8'));
+  const countInLogs = (text: string): number[] => readLogs().map((log) => log.split(text).length);
+  /** Sets the link, and waits until both nodes have logged `text` again. */
+  const setLink = async (state: 'up' | 'down', text: string): Promise<void> => {
     const before = countInLogs(text);
-    act();
-    await eventually(`both nodes log "${text}"`, async () =>
-      countInLogs(text).every((count, at) => count > (before[at] ?? 0)),
-    );
+    execFileSync('nsenter', [...inNetwork, 'ip', 'link', 'set', 'lo', state], { env: environment });
+    await eventually(`both nodes log "${text}"`, async () => {
+      for (const node of [first, second]) assert.equal(node.code, undefined, node.stderr);
+      return countInLogs(text).every((count, at) => count > (before[at] ?? 0));
+    }).catch((error: unknown) => assert.fail([error, ...readLogs()].join('\n')));
   };
-  const setLink = (state: 'up' | 'down') => () =>
-    spawnSync('nsenter', [...inNetwork, 'ip', 'link', 'set', 'lo', state], { env: environment });
 
   for (const [outage, signal] of [
     ['all name servers are silent', 'SIGSTOP'],
@@ -86,8 +84,8 @@ test('nodes that know each other by name', requirement, async (t) => {
   ] as const) {
     await t.test(`connect again while ${outage}`, async () => {
       for (const server of [primary, secondary]) server.kill(signal);
-      await waitForLogs('peer not connected', setLink('down'));
-      await waitForLogs('peer connected', setLink('up'));
+      await setLink('down', 'peer not connected');
+      await setLink('up', 'peer connected');
     });
   }
 });

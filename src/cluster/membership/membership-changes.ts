@@ -125,7 +125,10 @@ export class MembershipChanges {
   promotionBlocker(learner: string): string | undefined {
     const { raft } = this.#options;
     if (!this.#options.transport.isUp(learner)) return `${learner} does not respond`;
-    const behind = raft.commitIndex - (raft.matchOf(nodeId(learner)) ?? 0);
+    const match = raft.matchOf(nodeId(learner)) ?? 0;
+    // Even a short log may follow a large snapshot, and writes would wait for its transfer.
+    if (match === 0) return `${learner} has not confirmed any entry yet`;
+    const behind = raft.commitIndex - match;
     return behind <= caughtUpLagMax ? undefined : `${learner} is ${behind} entries behind`;
   }
 

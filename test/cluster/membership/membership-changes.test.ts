@@ -180,6 +180,12 @@ test('a committed change succeeds', async (context) => {
   await removal;
 });
 
+test('a node that has stored nothing has not caught up, however short the log is', (context) => {
+  const { changes } = createLeader(context);
+  assert.equal(changes.promotionBlocker('n2'), undefined);
+  assert.equal(changes.promotionBlocker('n3'), 'n3 has not confirmed any entry yet');
+});
+
 test("REV-05 a user's cutoff follows the foremost clock of the voters, where the CA may run", async (context) => {
   const { changes, members, reports, raft, acknowledge } = createLeader(context);
   const report = { rank: 0, wallMs: 0, isFull: false, applyingMs: 0 };

@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { paths } from '#cli/kubernetes/paths.ts';
-import { snapshotsDirectory } from '#db/storage/generations.ts';
 import type { AdminMember, AdminStatus } from '#protocol/admin-rpc.ts';
 import type { Application } from './application.ts';
 import { commandsOf, type Operator, say, waitUntil } from './operator.ts';
@@ -160,7 +159,8 @@ const loseTwo = async (operator: Operator, application: Application): Promise<vo
 
 /** Takes the volume of the pod that rebuilds the cluster, before another pod has its snapshot. */
 const loseCreator = async (operator: Operator): Promise<void> => {
-  const pauseAtSnapshot = `until [ -n "$(ls ${snapshotsDirectory(paths.data)})" ]; do sleep 0.05; done
+  // The job's process takes a while to start, whereas the file of a small snapshot is soon gone.
+  const pauseAtSnapshot = `until grep -qs 'snapshot/[c]reate-main' /proc/[0-9]*/cmdline; do sleep 0.05; done
 kill -STOP "$(cat ${paths.nodePid})"`;
   await waitUntil('stockade-0 is paused while it creates the first snapshot', () =>
     operator.read('kubectl exec -i stockade-0 -- sh 2> /dev/null', pauseAtSnapshot),

@@ -120,7 +120,7 @@ const problemOf = (
   if (isSameOnAll && hidden.length === 0 && changesAt.length > 0) return `needlessly, ${changes}`;
   if (faults.every(({ kind }) => kind.endsWith('clock')) && changesAt.length > 1)
     return `the leadership goes to a wrong clock: ${changes}`;
-  // A log that began to hang after its last append shows that only when it has to store a vote.
+  // A follower's hang takes longer to show than a leader waits before it transfers.
   const mayHideHang = faults.some(
     ({ node, kind }) => kind === 'a hung log' && node !== firstLeader,
   );

@@ -145,6 +145,20 @@ test('an election ends although its votes take longer to sync than its timeout',
   for (const seed of [5019, 7180]) runWithSlowFaults(seed);
 });
 
+test('a leader of two voters stays if its log hangs along with another fault', () => {
+  const seed = 1_042_506_011;
+  runWithSlowFaults(seed);
+  for (const kind of ['unverified data', 'a failing API'] as const) {
+    runWithFaults(seed, (voters, node) => {
+      assert.equal(voters.length, 2);
+      return [
+        { node, kind },
+        { node, kind: 'a hung log' },
+      ];
+    });
+  }
+});
+
 test('the same seed gives the same run', () => {
   const [first, second] = [1, 2].map(() =>
     runSeed({ seed: 77, workload: 'sequencer', steps, trace: true }),

@@ -9,7 +9,8 @@
 //   2. Are the voters that can vote a quorum? Otherwise the election would fail, and reads too.
 //
 // If both hold for `confirmTicks`, the leader transfers to the best voter. If its log no longer
-// reaches that voter, it steps down instead, and the others elect one of themselves.
+// reaches that voter, it steps down instead, and the others elect one of themselves. A leader whose
+// own vote is needed waits `stallTicks` longer, the time in which a hang of its disk would show.
 //
 // Every move goes to a better rank, so the leadership cannot circle while the ranks stay as they
 // are. But some faults show only while a node leads. A node that gave up therefore keeps its rank
@@ -129,7 +130,7 @@ export class Ranking {
     const ownRank = this.#leaderRank;
     const successor = role === 'leader' ? this.#betterSuccessor(ownRank) : undefined;
     this.#betterVoter.tick(successor && term);
-    const isConfirmed = successor !== undefined && this.#betterVoter.ticks >= confirmTicks;
+    const isConfirmed = successor !== undefined && this.#betterVoter.ticks >= this.#ticksToConfirm;
     this.#givingUpAs = isConfirmed ? this.#giveWayTo(successor, ownRank) : undefined;
   }
 
@@ -138,6 +139,14 @@ export class Ranking {
     const { faults, followers, clocks } = this.#options;
     if (followers.isQuorumStalled) return ranks.cannotWrite;
     return worstOf(leaderRankOf(faults()), clocks.isFarOff ? ranks.impaired : ranks.fit);
+  }
+
+  get #ticksToConfirm(): number {
+    const { self, raft } = this.#options;
+    const canOtherVote = (name: NodeId): boolean =>
+      name !== self && this.rankOf(name) < ranks.cannotVote;
+    const needsOwnVote = quorumVote(raft.membership, canOtherVote) !== 'won';
+    return needsOwnVote ? confirmTicks + stallTicks : confirmTicks;
   }
 
   #betterSuccessor(ownRank: Rank): Follower | undefined {

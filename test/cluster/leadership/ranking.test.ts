@@ -178,6 +178,17 @@ test('a leader stays unless the voters that can vote are a quorum', () => {
   assert.equal(run(), 'transfers to b at 2');
 });
 
+test('a leader whose own vote is needed first waits whether its disk hangs', () => {
+  const { faults, run } = createLeader(['a', 'b']);
+  faults.unverified = true;
+  const hangLater = (tick: number): void => {
+    faults.logStalled = tick >= 5;
+  };
+  assert.equal(run(hangLater), 'stays');
+  faults.logStalled = false;
+  assert.equal(run(), 'transfers to b at 5');
+});
+
 test('a fault that the others report a second later does not move the leadership', () => {
   const { faults, reports, run } = createLeader();
   faults.diskFull = true;
@@ -226,7 +237,7 @@ test('one whose log reaches too few transfers to a voter that has it, with its o
   reports.delete(nodeId('d'));
   propose(node, 'x');
   acknowledge([c]);
-  assert.equal(run(), 'transfers to c at 5');
+  assert.equal(run(), 'transfers to c at 8');
 });
 
 test('one to which no follower can forward a write transfers, as they have its log', () => {

@@ -19,9 +19,11 @@ export const watchRank = (world: World, incarnation: Incarnation, model: ModelWr
   const { id, raft } = incarnation.node;
   const has = (kind: FaultKind): boolean => world.slow.has(id, kind);
   const writer = new WriterActivity();
-  const [log, apply] = [new StallCounter(), new StallCounter()];
+  const [log, probe, apply] = [new StallCounter(), new StallCounter(), new StallCounter()];
+  /** As in disk-monitor.ts, each tick starts a write that shows a hang without any append. */
+  let isProbing = false;
   const faults = (): ReportedFaults => ({
-    logStalled: log.ticks >= stallTicks,
+    logStalled: Math.max(log.ticks, probe.ticks) >= stallTicks,
     diskFull: has('a full disk'),
     processStalled: writer.stalledTicks >= stallTicks || has('a hung API server'),
     apiFailing: world.slow.isApiFailing(id),
@@ -53,6 +55,8 @@ export const watchRank = (world: World, incarnation: Incarnation, model: ModelWr
     model.later(rankingTickMs / timeScale, tick);
     writer.tick(model.sample());
     log.tick(has('a full disk') ? undefined : incarnation.syncingSinceMs);
+    probe.tick(isProbing && has('a hung log') ? 'pending' : undefined);
+    isProbing = has('a hung log');
     const isBehind = model.appliedIndex < incarnation.node.database.appliedIndex;
     apply.tick(isBehind ? model.appliedIndex : undefined);
     const wasLeader = raft.softState.role === 'leader';

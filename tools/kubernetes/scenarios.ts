@@ -213,10 +213,12 @@ export const undoMistake = async (operator: Operator): Promise<void> => {
   await runSql('DROP TABLE precious');
   await waitUntil('the archive has the mistake', async () => {
     const history = await operator.read(commandsOf('history'));
-    operator.environment['INDEX'] =
-      /^ *(\d+) .*precious/m.exec(history)?.[1] ?? assert.fail(history);
+    const [, ID, INDEX] =
+      /^cluster (\w+).*\n(\d+) .*precious/m.exec(history) ?? assert.fail(history);
+    Object.assign(operator.environment, { ID, INDEX });
   });
-  await operator.follow('restore');
+  // The guide says to add this option after a rebuild.
+  await operator.run(`${commandsOf('restore')} --cluster $ID`);
   assert.match(await runSql('SELECT value FROM precious'), /1234/);
 };
 

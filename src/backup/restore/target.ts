@@ -178,7 +178,8 @@ const onlyRun = (runs: readonly Run[], moment: string): Run => {
   const clusters = new Set(runs.map(({ cluster }) => cluster));
   if (clusters.size > 1) {
     const ids = [...clusters].join(' and ');
-    throw notFound(`${moment} is ambiguous: it is in clusters ${ids}`, 'Add --cluster.');
+    const hint = 'Add --cluster with the ID that stockade history prints above the write.';
+    throw notFound(`${moment} is ambiguous: it is in clusters ${ids}`, hint);
   }
   const timelines = runs.map(({ timeline }) => timeline).join(' and ');
   throw notFound(`${moment} is ambiguous: it is in timelines ${timelines}`, 'Add --timeline.');

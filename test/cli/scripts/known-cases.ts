@@ -25,6 +25,16 @@ const cases: readonly (readonly [name: string, only: RegExp, script: string])[] 
     /sequence|shell/,
     `PRAGMA foreign_keys=OFF; ${rebuild('other')}; PRAGMA foreign_keys=ON; ${rebuild('parent')}`,
   ],
+  [
+    'a pragma that SQLite ignores, because a savepoint has begun a transaction',
+    /ends its stream/,
+    `SAVEPOINT a; SAVEPOINT b; ROLLBACK TO A; PRAGMA foreign_keys=OFF; DELETE FROM parent; RELEASE a`,
+  ],
+  [
+    'a pragma after the release of nested savepoints',
+    /ends its stream/,
+    `SAVEPOINT a; SAVEPOINT b; ${note}; RELEASE a; PRAGMA foreign_keys=OFF; DELETE FROM parent`,
+  ],
   ['a rebuild in a long script', /long|copy/, `BEGIN; ${rebuild('parent')}; COMMIT`],
   ['a rebuild with a probe after each statement', /probes/, rebuild('parent')],
   [

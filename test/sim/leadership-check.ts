@@ -113,7 +113,10 @@ const problemOf = (
   const changes = `the leader changes at ${changesAt.map(Math.round).join(', ')} s`;
 
   const lateChanges = changesAt.filter((at) => at > settleSeconds).length;
-  if (lateChanges > lateChangesMax(observation, faults, voters))
+  // Without a fit quorum, a faulty leader needs the vote of a faulty node, which counts as unable
+  // to vote for up to a minute. Its one move to a fit voter may therefore come late.
+  const lastMove = !isQuorumFit && leader !== undefined && !faulty.has(leader) ? 1 : 0;
+  if (lateChanges > Math.max(lastMove, lateChangesMax(observation, faults, voters)))
     return `the leadership does not settle: ${changes}`;
   if (isSameOnAll && readPause > readPauseSecondsMax)
     return `reads have no leader for ${Math.round(readPause)} s`;

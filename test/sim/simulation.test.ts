@@ -159,6 +159,10 @@ test('a leader of two voters stays if its log hangs along with another fault', (
   }
 });
 
+test('a slow leader gives way once a node that gave up counts as a voter again', () => {
+  runWithSlowFaults(596_757_177);
+});
+
 test('the same seed gives the same run', () => {
   const [first, second] = [1, 2].map(() =>
     runSeed({ seed: 77, workload: 'sequencer', steps, trace: true }),

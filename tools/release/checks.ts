@@ -20,7 +20,7 @@ const simulations = ['', '--sequencer', '--upgrade', '--slow'].map((mode) =>
 export const checks: readonly Check[] = [
   { name: 'runtime', command: 'npm run check:runtime' },
   { name: 'audit', command: 'npm audit --omit=dev' },
-  // This one installs the programs that the later checks need.
+  // This one installs the programs that the later checks need, except wrk and QEMU.
   { name: 'ci', command: '.ci/run --all' },
   { name: 'sim', command: simulations.join(' && ') },
   { name: 'clients', command: 'node tools/clients/run.mjs' },

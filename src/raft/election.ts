@@ -9,10 +9,14 @@
 // receive has to leave by itself, which it does when no quorum responds (CheckQuorum, 6.2).
 import { invariant } from '#base/invariant.ts';
 import { appendAsLeader, updateFollowers } from './append.ts';
-import { delayCampaigns, tickCampaignDelay } from './campaign-delay.ts';
 import { isVoter } from './configuration.ts';
 import { clearLoadRequests } from './entry-loads.ts';
-import { announcementBurst, electionBackoffMax, messageNumberMax } from './limits.ts';
+import {
+  announcementBurst,
+  campaignDelayTimeouts,
+  electionBackoffMax,
+  messageNumberMax,
+} from './limits.ts';
 import { quorumVote } from './quorum.ts';
 import {
   type CandidateState,
@@ -49,7 +53,6 @@ export const campaign = (state: RaftState): void => {
 export const stepDown = (state: RaftState): void => {
   if (state.role.kind !== 'leader') return;
   becomeFollower(state, state.term, undefined);
-  delayCampaigns(state);
 };
 
 /** Campaigns in a new term (3.4). `transfer` is set if the leader requested it (3.10). */
@@ -124,7 +127,11 @@ export const countOwnVote = (state: RaftState): void => {
 /** Advances a non-leader's election timer, and campaigns when it expires. */
 export const tickElection = (state: RaftState): void => {
   state.electionElapsedTicks += 1;
-  if (hasRecentLeader(state) || tickCampaignDelay(state)) return;
+  state.leaderlessTicks = hasRecentLeader(state) ? 0 : state.leaderlessTicks + 1;
+  const delayTicks = state.delaysCampaigns
+    ? campaignDelayTimeouts * state.options.electionTicks
+    : 0;
+  if (state.leaderlessTicks <= delayTicks) return;
   if (state.electionElapsedTicks >= state.electionTimeoutTicks * backoffOf(state)) campaign(state);
 };
 

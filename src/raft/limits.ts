@@ -28,10 +28,10 @@ export const alarmsMax = 16;
 export const cachedEntriesMax = 4096;
 
 /**
- * Election timeouts for which a leader that has given up does not campaign. The others get at
+ * Election timeouts without a leader for which `delayCampaigns` holds. The others get at
  * least five attempts. The wait must end, because this node may be the only one that can win.
  */
-export const stepDownTimeouts = 12;
+export const campaignDelayTimeouts = 12;
 
 /** How many times longer an election timeout can become, while elections keep failing. */
 export const electionBackoffMax = 8;

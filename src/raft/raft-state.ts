@@ -143,8 +143,10 @@ export interface RaftState {
   electionTimeoutTicks: number;
   /** The terms that this node has entered since it last knew a leader. */
   leaderlessTerms: number;
-  /** See campaign-delay.ts. It applies only while the commit index is the same. */
-  campaignDelay: { readonly commitIndex: LogIndex; ticksLeft: number } | undefined;
+  /** The ticks since this node last led, or had a recent leader. */
+  leaderlessTicks: number;
+  /** See `Raft.delayCampaigns`. */
+  delaysCampaigns: boolean;
   /** The term in which the loss of acknowledged entries was last reported. */
   lostLogTerm: Term | undefined;
   softState: SoftState;
@@ -209,7 +211,8 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
     role: { kind: 'follower', leader: undefined },
     electionElapsedTicks: 0,
     leaderlessTerms: 0,
-    campaignDelay: undefined,
+    leaderlessTicks: 0,
+    delaysCampaigns: false,
     electionTimeoutTicks: randomElectionTimeout(options),
     softState: { role: 'follower', term: hardState.term, leader: undefined },
     lostLogTerm: undefined,

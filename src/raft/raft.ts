@@ -93,8 +93,10 @@ export interface Raft {
   /** Starts or joins a read-index round. The result is a ReadState with this context. */
   readIndex(context: number): Refusal | undefined;
   transferLeadership(to: NodeId): Refusal | undefined;
-  /** Makes a leader a follower that lets the others campaign first. Ignored in other roles. */
+  /** Makes a leader a follower. Ignored in other roles. */
   stepDown(): void;
+  /** While set, this node lets the others campaign first. It still votes, and accepts a transfer. */
+  delayCampaigns(isDelayed: boolean): void;
   /** A follower's match index. Undefined unless this node is replicating to it. */
   matchOf(node: NodeId): LogIndex | undefined;
   /** Whether this node leads a follower that still lacks entries that it had acknowledged. */
@@ -170,6 +172,9 @@ export const createRaft = (options: RaftOptions, start: RaftStart): Raft => {
     readIndex: (context) => readIndex(state, context),
     transferLeadership: (to) => transferLeadership(state, to),
     stepDown: () => stepDown(state),
+    delayCampaigns: (isDelayed) => {
+      state.delaysCampaigns = isDelayed;
+    },
     matchOf: (node) =>
       state.role.kind === 'leader' ? state.role.progress.get(node)?.match : undefined,
     hasLostLog: (node) =>

@@ -61,6 +61,7 @@ export const becomeLeader = (state: RaftState): LeaderState => {
   invariant(state.persistence.durable.term === state.term, "a leader's term is on its disk");
   leaveRole(state);
   state.leaderlessTerms = 0;
+  state.leaderlessTicks = 0;
   const barrierIndex: LogIndex = indexAfter(state.log.lastIndex);
   const role: LeaderState = {
     kind: 'leader',

@@ -4,7 +4,6 @@
 //
 // Writes stop meanwhile, so the leader gives up after an election timeout.
 import { invariant } from '#base/invariant.ts';
-import { delayCampaigns } from './campaign-delay.ts';
 import { type LeaderState, leaderOf, membershipOf, type RaftState, send } from './raft-state.ts';
 import type { Refusal } from './ready.ts';
 import type { NodeId } from './types.ts';
@@ -38,7 +37,6 @@ export const maybeSendTimeoutNow = (state: RaftState, role: LeaderState): void =
   if (!isEligibleTarget(state, role, transfer.to)) return;
   invariant(transfer.to !== state.self, 'the transfer target is another node');
   transfer.timeoutNowSent = true;
-  if (state.commitIndex < state.log.lastIndex) delayCampaigns(state);
   sendTimeoutNow(state, transfer.to);
 };
 

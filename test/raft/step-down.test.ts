@@ -1,7 +1,7 @@
-// A leader that steps down without a successor.
+// A leader that steps down without a successor, and lets the others campaign first.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { stepDownTimeouts } from '#raft/limits.ts';
+import { campaignDelayTimeouts } from '#raft/limits.ts';
 import { term } from '#raft/types.ts';
 import {
   a,
@@ -18,6 +18,7 @@ const electionTicks = 10;
 const createFormerLeader = (): LoneNode => {
   const node = createLeaderOfThree({ electionTicks });
   node.raft.stepDown();
+  node.raft.delayCampaigns(true);
   assert.deepEqual(node.raft.softState, { role: 'follower', term: 2, leader: undefined });
   return node;
 };
@@ -40,21 +41,22 @@ test('it keeps voting, and campaigns again after a bounded time', () => {
     lastTerm,
   });
   assert.ok(replies.some((reply) => reply.kind === 'vote-reply' && reply.granted));
-  assert.equal(ticksUntilCampaign(node), stepDownTimeouts * electionTicks + 1);
+  assert.equal(ticksUntilCampaign(node), campaignDelayTimeouts * electionTicks + 1);
 });
 
-test('it still waits after a successor that has committed nothing', () => {
+test('the whole delay begins again when its successor is lost', () => {
   const node = createFormerLeader();
-  for (let tick = 0; tick < 2 * stepDownTimeouts * electionTicks; tick++) {
+  for (let tick = 0; tick < 2 * campaignDelayTimeouts * electionTicks; tick++) {
     node.receive(heartbeatMessage(3, 2));
     node.raft.tick();
   }
-  assert.ok(ticksUntilCampaign(node) > stepDownTimeouts * electionTicks);
+  assert.ok(ticksUntilCampaign(node) > campaignDelayTimeouts * electionTicks);
 });
 
-test('once a successor has committed an entry, its timeout is the ordinary one', () => {
+test('without the delay, its timeout is the ordinary one', () => {
   const node = createFormerLeader();
   node.receive(appendMessage({ term: 3, prev: [2, 2], entries: [entryAt(3, 3)], commit: 3 }));
+  node.raft.delayCampaigns(false);
   node.raft.stepDown();
   assert.equal(node.raft.softState.leader, b, 'a follower ignores the call');
   assert.ok(ticksUntilCampaign(node) < 2 * electionTicks);

@@ -137,8 +137,8 @@ test('an impaired leader does not hand back every minute to a node that fails wh
   ]);
 });
 
-test('a leader that stepped down lets others campaign while its successor commits nothing', () => {
-  runWithSlowFaults(415_564_666);
+test('a leader that stepped down lets others campaign while its successor cannot write', () => {
+  for (const seed of [415_564_666, 596_757_431]) runWithSlowFaults(seed);
 });
 
 test('an election ends although its votes take longer to sync than its timeout', () => {

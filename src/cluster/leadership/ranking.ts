@@ -43,7 +43,13 @@ export interface RankingOptions {
   readonly self: NodeId;
   readonly raft: Pick<
     Raft,
-    'softState' | 'membership' | 'followers' | 'lastIndex' | 'transferLeadership' | 'stepDown'
+    | 'softState'
+    | 'membership'
+    | 'followers'
+    | 'lastIndex'
+    | 'transferLeadership'
+    | 'stepDown'
+    | 'delayCampaigns'
   >;
   readonly followers: Pick<Followers, 'rankOf' | 'isQuorumStalled'>;
   readonly clocks: Pick<Clocks, 'isWrong' | 'isFarOff'>;
@@ -63,6 +69,8 @@ const memory: Backoff = { firstMs: 60_000, maxMs: 64 * 60_000 };
 /** Why this node last gave up the leadership. */
 interface Resignation {
   rank: Rank;
+  /** No later leader has written, or lasted a minute. */
+  isRecent: boolean;
   /** For `memory`. */
   readonly count: number;
 }
@@ -113,7 +121,9 @@ export class Ranking {
    */
   recordApplied(entries: readonly Entry[]): void {
     if (this.#resignation === undefined || this.#term.ticks < stallTicks + confirmTicks) return;
-    if (entries.some(({ kind }) => kind === 'command')) this.#resignation.rank = ranks.impaired;
+    if (!entries.some(({ kind }) => kind === 'command')) return;
+    this.#resignation.rank = ranks.impaired;
+    this.#resignation.isRecent = false;
   }
 
   /** Computes `rank` again. Call it for a change that should not wait for the next tick. */
@@ -132,6 +142,8 @@ export class Ranking {
     this.#betterVoter.tick(successor && term);
     const isConfirmed = successor !== undefined && this.#betterVoter.ticks >= this.#ticksToConfirm;
     this.#givingUpAs = isConfirmed ? this.#giveWayTo(successor, ownRank) : undefined;
+    // Raft's elections ignore ranks, and a former leader's log is among the longest.
+    this.#options.raft.delayCampaigns(isConfirmed || this.#resignation?.isRecent === true);
   }
 
   /** This node's rank as the leader. */
@@ -181,8 +193,9 @@ export class Ranking {
   #updateResignation(): void {
     const [rank, count] = [this.#givingUpAs, this.#resignation?.count ?? 0];
     if (rank !== undefined && this.#term.ticks === 0)
-      this.#resignation = { rank, count: count + 1 };
+      this.#resignation = { rank, isRecent: true, count: count + 1 };
     else if (this.#termMs > 2 * backoffMs(memory, count)) this.#resignation = undefined;
+    if (this.#resignation && this.#termMs >= memory.firstMs) this.#resignation.isRecent = false;
   }
 
   /** Each change of leader starts this time again, or all who gave up would return at once. */

@@ -225,6 +225,19 @@ test('a leader whose log reaches no follower steps down', () => {
   assert.match(alarms.get('writes_stalled') ?? '', /no quorum took its log/);
 });
 
+test('it then lets the others campaign first, until a successor has lasted a minute', () => {
+  const campaignsAfter = (ticks: number): boolean => {
+    const { node, run, tick, follow } = createLeader();
+    propose(node, 'x');
+    run();
+    follow();
+    for (let at = 0; at < ticks; at++) tick();
+    for (let at = 0; at < 30; at++) node.raft.tick();
+    return node.raft.softState.role !== 'follower';
+  };
+  assert.deepEqual([0, 50, 70].map(campaignsAfter), [false, false, true]);
+});
+
 test('a leader whose writer finds its disk slow gives way, although its log syncs quickly', () => {
   const { watch, writer, alarms, run } = createLeader();
   writer.hasSlowDisk = true;

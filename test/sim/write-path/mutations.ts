@@ -64,7 +64,11 @@ const rankingMutations: Mutations = {
   ],
   'a leader that gives way to an equal': ['>= ownRank', '> ownRank', 27],
   'a node that forgets why it gave up': [', this.#rememberedRank)', ', ranks.fit)', 27],
-  'a leader that does not wait for the reports of the others': ['>= confirmTicks;', '>= 0;', 13],
+  'a leader that does not wait for the reports of the others': [
+    '>= this.#ticksToConfirm;',
+    '>= 0;',
+    13,
+  ],
   'a leader that never steps down': ['raft.stepDown();', '', 8],
 };
 

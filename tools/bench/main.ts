@@ -164,8 +164,9 @@ const throughput = async (options: Options): Promise<void> => {
   process.stderr.write('warming up\n');
   const chosen = workloads.filter(({ name }) => name.match(options.only));
   for (const cluster of clusters) warmUp(cluster, chosen, options.warmUp);
-  compareVariants(stockade, options);
+  // The variants come last, because only one cluster runs them, which changes its compiled code.
   compareServers(clusters, options);
+  compareVariants(stockade, options);
   const resources = {
     'Memory (PSS) when idle, MiB': idle,
     'Memory after load, MiB': clusters.map(memoryPerNode),

@@ -83,7 +83,8 @@ export const workloads: readonly Workload[] = [
   ...[1, 64].map((clients) => workload('insert', clients, insert)),
   ...[1, 64].map((clients) => workload('half reads, half updates', clients, read, update)),
   workload('linearizable read', 64, ['/db/query?level=linearizable', read[1]]),
-  workload('queued insert, with `wait`', 64, ['/db/execute?queue&wait', insert[1]]),
+  // Fewer clients than fill a batch would wait for the queue's timer in some runs, and not in others.
+  workload('queued insert, with `wait`', 128, ['/db/execute?queue&wait', insert[1]]),
   { ...workload('insert through a follower', 64, insert), throughFollower: true },
   workload('update with a join', 16, ['/db/execute', `[["${join}", @]]`]),
   { ...workload('read, a new connection each time', 16, read), newConnections: true },

@@ -95,7 +95,7 @@ export interface Raft {
   transferLeadership(to: NodeId): Refusal | undefined;
   /** Makes a leader a follower. Ignored in other roles. */
   stepDown(): void;
-  /** While set, this node lets the others campaign first. It still votes, and accepts a transfer. */
+  /** While set, this node lets the others campaign first. It still votes and accepts transfers. */
   delayCampaigns(isDelayed: boolean): void;
   /** A follower's match index. Undefined unless this node is replicating to it. */
   matchOf(node: NodeId): LogIndex | undefined;

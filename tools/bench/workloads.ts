@@ -83,7 +83,7 @@ export const workloads: readonly Workload[] = [
   ...[1, 64].map((clients) => workload('insert', clients, insert)),
   ...[1, 64].map((clients) => workload('half reads, half updates', clients, read, update)),
   workload('linearizable read', 64, ['/db/query?level=linearizable', read[1]]),
-  // Fewer clients than fill a batch would wait for the queue's timer in some runs, and not in others.
+  // With fewer clients than fill a batch, only some runs would wait for the queue's timer.
   workload('queued insert, with `wait`', 128, ['/db/execute?queue&wait', insert[1]]),
   { ...workload('insert through a follower', 64, insert), throughFollower: true },
   workload('update with a join', 16, ['/db/execute', `[["${join}", @]]`]),

@@ -215,12 +215,17 @@ test('retention that meets a corrupt backup raises the alarm, and another is tak
   database.advanceClock(1);
   await insert();
   await until('there is a second backup', () => manifests().length === 2);
-  const [first, second = ''] = manifests();
+  const [first = '', second = ''] = manifests();
   const content = server.objects.get(second.slice(0, -'.json'.length)) ?? assert.fail();
   content.writeUInt8(content.readUInt8(100) ^ 1, 100);
   // Nothing expires while cluster time stands still.
-  database.advanceClock(minuteMs);
+  database.advanceClock(60 * minuteMs);
   await untilRaised(/^backup_damaged: the backup is corrupt.*A new backup/);
-  await until('there is a third backup', () => manifests().length === 3);
-  assert.equal(manifests()[0], first);
+  // A slow third backup replaces the others at once, so only the requests show the order.
+  await until('the first backup has expired', () => !manifests().includes(first));
+  const third = manifests().find((name) => name !== second) ?? assert.fail('no third backup');
+  const positionOf = (method: string, name: string): number =>
+    server.seen.findIndex((one) => one.method === method && one.url.includes(name));
+  const storedAt = positionOf('PUT', third);
+  assert.ok(storedAt >= 0 && storedAt < positionOf('DELETE', first));
 });

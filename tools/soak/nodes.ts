@@ -1,7 +1,7 @@
 // The soak test's nodes: how they join, and the deadlines of its requests and waits.
 import { type Cluster, type NodeStatus, waitUntilReady } from '#test/harness/cluster.ts';
 import type { CommandResult } from '#test/harness/command.ts';
-import { runFirst, startAdmit, startJoin } from '#test/harness/join.ts';
+import { initFirst, startAdmit, startJoin } from '#test/harness/join.ts';
 import type { RequestOptions } from '#test/harness/request.ts';
 import { eventually } from '#test/harness/wait.ts';
 
@@ -37,7 +37,8 @@ export const runCommand = (cluster: Cluster, ...args: readonly string[]): Promis
 
 /** Starts all nodes, one after another. The first holds the CAs. */
 export const formCluster = async (cluster: Cluster): Promise<void> => {
-  await runFirst(cluster);
+  // The log goes to a file, so only the API shows that the node serves.
+  (await initFirst(cluster)).start();
   await waitUntilReady(cluster, 0);
   for (const index of cluster.indexes.slice(1)) await addNode(cluster, index);
 };

@@ -33,6 +33,7 @@ import {
 } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, type LogIndex, logIndex } from '#raft/types.ts';
+import { BacklogTurn } from './backlog-turn.ts';
 import { beginsHold, extendDeadline, FairQueue, type PendingWrite } from './fair-queue.ts';
 import { type EntryOutcome, ProposedWrites } from './proposed-writes.ts';
 
@@ -201,6 +202,7 @@ export class Sequencer {
   readonly #writer: SequencedWriter;
   readonly #queue: FairQueue;
   readonly #proposed = new ProposedWrites();
+  readonly #backlogTurn = new BacklogTurn();
   /** Strong reads. Any entry that is proposed after their arrival serves as their barrier. */
   readonly #barriers: Respond[] = [];
   /**
@@ -375,6 +377,7 @@ export class Sequencer {
   /** Entries up to `index` are committed and on this node's disk (`Ready.commitIndex`). */
   committed(index: LogIndex): void {
     this.#commitIndex = index;
+    this.#backlogTurn.recordCommit(this.#raft.softState.term, this.#now());
     this.#checkLeadership();
     const state = this.#state;
     if (state.kind === 'replicating' && index >= state.lastIndex) {
@@ -506,7 +509,10 @@ export class Sequencer {
   #takeBatch(): readonly PendingWrite[] {
     if (this.#queue.size === 0 || this.#pausedSinceMs !== undefined) return [];
     const nowMs = this.#now();
-    return this.#queue.takeBatch(nowMs).filter(({ request, respond }) => {
+    const holds = this.#backlogTurn.isRunning(nowMs) ? this.#queue.remove(beginsHold) : undefined;
+    const batch = this.#queue.takeBatch(nowMs);
+    if (holds !== undefined) this.#queue.putBack(holds);
+    return batch.filter(({ request, respond }) => {
       const blocked = this.#queue.blocked(request, nowMs);
       if (blocked !== undefined) respond(blocked);
       return blocked === undefined;

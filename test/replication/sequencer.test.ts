@@ -97,7 +97,14 @@ const openLeader = () => {
     sequencer.committed(logIndex(raft.lastIndex));
     sequencer.advance();
   };
-  return { sequencer, replies, advanceClock, submit, run, runUntilCommit, last };
+  /** Begins the next term, and applies its first entry. */
+  const electAgain = (): void => {
+    raft.stepDown();
+    cluster.elect('a');
+    sequencer.committed(logIndex(raft.lastIndex));
+    sequencer.applied([last()], []);
+  };
+  return { sequencer, replies, advanceClock, electAgain, submit, run, runUntilCommit, last };
 };
 
 test('the next batch follows COMMIT at once, except after a schema change', () => {
@@ -131,6 +138,36 @@ test('the next batch waits for the reply to the COMMIT of a held transaction', (
   sequencer.advance();
   assert.deepEqual([stateBeforeReply, sequencer.state], ['following', 'executing']);
 });
+
+for (const [what, seconds, isNewTerm, expected] of [
+  ['after an outage, a later write goes before a transaction', 3, true, ['write', 'begin']],
+  ['after a quick election, a transaction keeps its place', 2, true, ['begin']],
+  ['after an idle time with one leader, a transaction keeps its place', 3, false, ['begin']],
+] as const)
+  test(what, () => {
+    const { sequencer, replies, advanceClock, electAgain, submit, run } = openLeader();
+    submit('earlier');
+    run();
+    advanceClock(seconds);
+    if (isNewTerm) electAgain();
+    else {
+      submit('earlier');
+      run();
+    }
+    replies.length = 0;
+    const limit = { ms: 60_000, name: 'limit' };
+    sequencer.hold(
+      { user: 'write', requestId: '', command: Buffer.of(1), render: 1, limit, deadlineMs: 30_000 },
+      () => replies.push('begin'),
+      ({ message }) => assert.fail(message),
+    );
+    sequencer.advance();
+    submit('write');
+    if (sequencer.state === 'following') run();
+    advanceClock(1);
+    sequencer.advance();
+    assert.deepEqual(replies, expected);
+  });
 
 test('a COMMIT that fails does not fail the batch that follows it', () => {
   const { sequencer, replies, submit, run, runUntilCommit, last } = openLeader();

@@ -9,6 +9,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { systemErrorCode } from '#base/io/file-system.ts';
 import type { FileFaults } from '#test/e2e/support/file-faults.ts';
 import type { Cluster } from '#test/harness/cluster.ts';
+import { pauseSecondsMax } from './availability.ts';
 import type { Namespaces } from './network.ts';
 import { addNode, runCommand, statusOf, within } from './nodes.ts';
 import type { RandomInteger } from './seeded-random.ts';
@@ -52,6 +53,13 @@ export const randomDurationMs = (
   from: number,
   to: number,
 ): number => (from + randomInteger(to - from + 1)) * 1000;
+
+/** Outlasts the allowed pause, or a cluster that only waits for the end of a fault would pass. */
+export const hold = async (context: FaultContext): Promise<string> => {
+  const ms = randomDurationMs(context, pauseSecondsMax + 3, pauseSecondsMax + 8);
+  await pause(ms);
+  return `for ${ms / 1000} s`;
+};
 
 /** The index of the leader that the first node knows, or -1. */
 export const leaderOf = async ({ cluster }: FaultContext): Promise<number> =>
@@ -144,17 +152,20 @@ const restart = async (context: FaultContext): Promise<string> => {
 
 /** Leaves a random amount of free space, between none and the level at which writes are refused. */
 const fillDisk = async (context: FaultContext): Promise<string> => {
-  const { disk } = context;
+  const { cluster, disk } = context;
+  // The leader's disk is the harder case.
+  if (context.randomInteger(3) > 0)
+    await runCommand(cluster, 'transfer', 'n3', '--data', cluster.node(0).directory);
+  const leader = await leaderOf(context);
   const ballast = join(disk, 'ballast');
   const freeBytes = [0, 5 * mib, 30 * mib][context.randomInteger(3)] ?? 0;
   const { bavail, bsize } = statfsSync(disk);
   // Concurrent writes may fill the disk first, which serves the same purpose.
   const bytes = Math.max(1, bavail * bsize - freeBytes);
   spawnSync(fallocateFile, ['-l', String(bytes), ballast]);
-  const ms = randomDurationMs(context, 5, 15);
-  await pause(ms);
+  const duration = await hold(context);
   rmSync(ballast, { force: true });
-  return `n3 has ${freeBytes / mib} MiB left for ${ms / 1000} s`;
+  return `n3 has ${freeBytes / mib} MiB left ${duration} (${nodeName(leader)} led)`;
 };
 
 const transfer = async (context: FaultContext): Promise<string> => {

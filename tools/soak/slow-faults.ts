@@ -1,16 +1,7 @@
 // The faults in which something is slow or never answers, for each path and link of a node.
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import type { Calls, FileFault, FileFaults } from '#test/e2e/support/file-faults.ts';
-import { pauseSecondsMax } from './availability.ts';
-import {
-  type Fault,
-  type FaultContext,
-  leaderOf,
-  nodeName,
-  randomDurationMs,
-  randomVictim,
-} from './faults.ts';
+import { type Fault, type FaultContext, hold, leaderOf, nodeName, randomVictim } from './faults.ts';
 import type { Direction } from './network.ts';
 import { runCommand } from './nodes.ts';
 
@@ -41,13 +32,6 @@ const targets: readonly Target[] = [
   { name: 'certificates', calls: inNode('certs'), isEssential: false },
   { name: 'CA keys', calls: inNode('authority'), isEssential: false },
 ];
-
-/** Outlasts the allowed pause, or a cluster that only waits for the end of a fault would pass. */
-const hold = async (context: FaultContext): Promise<string> => {
-  const ms = randomDurationMs(context, pauseSecondsMax + 3, pauseSecondsMax + 8);
-  await pause(ms);
-  return `for ${ms / 1000} s`;
-};
 
 /** Mostly makes the victim the leader, whose faults are the harder ones. */
 const chooseVictim = async (context: FaultContext): Promise<number> => {

@@ -150,14 +150,21 @@ export class Ranking {
   get #leaderRank(): Rank {
     const { faults, followers, clocks } = this.#options;
     if (followers.isQuorumStalled) return ranks.cannotWrite;
-    return worstOf(leaderRankOf(faults()), clocks.isFarOff ? ranks.impaired : ranks.fit);
+    const ownFaults = faults();
+    // Unless a quorum has space, the next leader would fill the disks until even DELETE fails.
+    const isImpaired = clocks.isFarOff || (ownFaults.diskLow && this.#areOthersQuorumAt(ranks.fit));
+    return worstOf(leaderRankOf(ownFaults), isImpaired ? ranks.impaired : ranks.fit);
+  }
+
+  /** Whether the other voters that have this rank, or a better one, are a quorum. */
+  #areOthersQuorumAt(rank: Rank): boolean {
+    const { self, raft } = this.#options;
+    const counts = (name: NodeId): boolean => name !== self && this.rankOf(name) <= rank;
+    return quorumVote(raft.membership, counts) === 'won';
   }
 
   get #ticksToConfirm(): number {
-    const { self, raft } = this.#options;
-    const canOtherVote = (name: NodeId): boolean =>
-      name !== self && this.rankOf(name) < ranks.cannotVote;
-    const needsOwnVote = quorumVote(raft.membership, canOtherVote) !== 'won';
+    const needsOwnVote = !this.#areOthersQuorumAt(ranks.cannotWrite);
     return needsOwnVote ? confirmTicks + stallTicks : confirmTicks;
   }
 

@@ -38,6 +38,8 @@ const faultTable = {
   diskSlow: { rank: ranks.impaired, movesLeader: true },
   /** The first sign of `diskSlow`. Disks that slow down together must not move the leadership. */
   recentSyncSlow: { rank: ranks.impaired, movesLeader: false },
+  /** As the leader it would refuse writes that need space. `Ranking` says when a leader moves. */
+  diskLow: { rank: ranks.impaired, movesLeader: false },
   unverified: { rank: ranks.impaired, movesLeader: true },
   /** `node.avoidLeadership`. The operator knows what no node measures, such as its distance. */
   avoidsLeadership: { rank: ranks.impaired, movesLeader: true },

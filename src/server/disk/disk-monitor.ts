@@ -53,7 +53,7 @@ export interface DiskMonitorOptions {
 
 const levelMessages: Readonly<Record<DiskState['level'], string>> = {
   ok: 'the disk has free space again: writes are accepted',
-  low: 'the disk is nearly full: new writes are refused, unless the database has enough free pages',
+  low: 'the disk is nearly full: while this node leads, new writes are refused, unless the database has enough free pages',
   critical:
     'disk space is critically low: this node cannot append entries, and leaves the leadership to a voter that can',
 };
@@ -128,6 +128,11 @@ export class DiskMonitor {
     return this.#isLogFull || this.#watch.state.level === 'critical';
   }
 
+  /** Whether the database may not grow, although the log still has space. */
+  get isLow(): boolean {
+    return this.#watch.state.level === 'low' && !this.#hasReusableSpace();
+  }
+
   /** Whether this node can append to its log. */
   get canAppend(): boolean {
     return !this.isStalled && this.#watch.state.level !== 'critical';
@@ -135,10 +140,9 @@ export class DiskMonitor {
 
   /** Why a write is refused, if it is. `frees`: the write can only free space. */
   writeRefusal(frees: boolean): BackendRefusal | undefined {
-    const { level } = this.#watch.state;
     if (this.isFull) return refused('disk_full', lowSpaceMessage);
     if (this.#fullVoters !== '') return refused('disk_full', noQuorumMessage(this.#fullVoters));
-    if (level === 'low' && !frees && !this.#hasReusableSpace()) {
+    if (!frees && this.isLow) {
       return refused('disk_full', `${lowSpaceMessage}; DELETE and DROP are still accepted`);
     }
     if (!this.isStalled) return frees ? undefined : this.#options.quota.writeRefusal;

@@ -25,6 +25,7 @@ const full: NodeReport = { ...fit, rank: ranks.cannotVote, isFull: true };
 const noFaults: ReportedFaults = {
   logStalled: false,
   diskFull: false,
+  diskLow: false,
   processStalled: false,
   apiFailing: false,
   dataUnusable: false,
@@ -107,6 +108,7 @@ test('each fault that moves a leader does so after two seconds, and the others n
   assert.deepEqual(Object.fromEntries(outcomes), {
     logStalled: 'transfers to b at 2',
     diskFull: 'transfers to b at 2',
+    diskLow: 'transfers to b at 2',
     processStalled: 'transfers to b at 2',
     apiFailing: 'transfers to b at 2',
     dataUnusable: 'transfers to b at 2',
@@ -176,6 +178,19 @@ test('a leader stays unless the voters that can vote are a quorum', () => {
   assert.equal(run(), 'stays');
   reports.set(c, { ...fit, rank: ranks.cannotWrite });
   assert.equal(run(), 'transfers to b at 2');
+});
+
+test('a leader with little disk space stays unless the fit voters are a quorum', () => {
+  const { faults, reports, watch, run } = createLeader();
+  faults.diskLow = true;
+  reports.set(c, { ...fit, rank: ranks.impaired });
+  assert.deepEqual([run(), watch.report.rank], ['stays', ranks.impaired]);
+  reports.set(c, fit);
+  assert.equal(run(), 'transfers to b at 2');
+
+  const pair = createLeader(['a', 'b']);
+  pair.faults.diskLow = true;
+  assert.equal(pair.run(), 'stays');
 });
 
 test('a leader whose own vote is needed first waits whether its disk hangs', () => {

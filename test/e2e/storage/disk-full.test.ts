@@ -1,11 +1,21 @@
 // Fills a real, small file system. Mounting it requires root.
 import assert from 'node:assert/strict';
-import { appendFileSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import {
+  appendFileSync,
+  existsSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { upLayout } from '#cli/up/layout.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
 import { Cluster } from '#test/harness/cluster.ts';
+import { prepareUp } from '#test/harness/up.ts';
 import { eventually } from '#test/harness/wait.ts';
 import { fillDisk, mountSmallDisk } from '#test/support/small-disk.ts';
 
@@ -106,4 +116,28 @@ test('a database that filled its disk accepts writes and shrinks after rows are 
     async () => (await levelOf(cluster).catch(() => '')) === 'ok',
   );
   await killAndWait(node, 'SIGTERM');
+});
+
+test('a leader whose disk is nearly full gives way to the voters that have space', async (t) => {
+  const disk = mountSmallDisk(t, 400 * mib);
+  if (disk === undefined) return skipOutsideCi(t, 'mounting a small file system needs root');
+  const { directory, portBase } = await prepareUp(3);
+  const { data } = upLayout(directory, 3, portBase).nodes[0] ?? assert.fail();
+  execFileSync('/bin/mv', [data, join(disk, 'data')]);
+  symlinkSync(join(disk, 'data'), data);
+  const cluster = await Cluster.resume(directory, portBase, 3);
+  t.after(() => cluster.stop());
+  await cluster.execute(0, ['CREATE TABLE t(v)']);
+  await cluster.transferTo(0);
+
+  await eventually('the disk is low', async () => {
+    fillDisk(disk, 30 * mib);
+    return (await levelOf(cluster)) === 'low';
+  });
+  await eventually('a write through that node succeeds', async () => {
+    const { status } = await cluster.tryExecute(0, ['INSERT INTO t VALUES (1)']);
+    return status === 200;
+  });
+  assert.notEqual(await cluster.leader(), 0);
+  assert.equal(await levelOf(cluster), 'low');
 });

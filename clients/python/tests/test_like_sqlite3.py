@@ -60,7 +60,9 @@ without_parameters = st.sampled_from(
         *["BEGIN", "begin immediate transaction", "COMMIT", "END", "ROLLBACK"],
         *["SAVEPOINT a", 'SAVEPOINT "b"', "RELEASE A", "RELEASE SAVEPOINT b", "ROLLBACK TO [a]"],
         *["PRAGMA foreign_keys=OFF", "PRAGMA foreign_keys = 1", "PRAGMA foreign_keys"],
-        *["SELECT * FROM parent", "SELECT ';' -- ;", "", "-- nothing", "SELECT ?", "SELEC 1"],
+        *["SELECT * FROM parent", "", "-- nothing", "SELECT ?", "SELEC 1"],
+        # Without AS, the name of the column is unspecified. SQLite would include the comment.
+        "SELECT ';' AS v -- ;",
         *["INSERT INTO missing VALUES (1)", "INSERT INTO parent (v) VALUES (json('x'))"],
         *["INSERT INTO parent VALUES ('text', 1)", "BEGIN NOW", "DELETE FROM child; SELECT 1"],
     ]

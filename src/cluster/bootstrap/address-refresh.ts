@@ -13,7 +13,7 @@ import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts'
 import type { LeaderTasks } from '#replication/leader-tasks.ts';
 import type { AuthenticatedNode } from '#security/tls/peer-identity.ts';
 import type { PeerMaterial } from '#security/tls/tls-options.ts';
-import { type Introduction, ownInitialMember } from './introduction.ts';
+import { type Introduction, listVoters, ownInitialMember } from './introduction.ts';
 import { type Contact, contactAll, respondToIntroduction } from './introduction-exchange.ts';
 
 /** Each poll also renews this node's registration in Consul or etcd. */
@@ -47,9 +47,16 @@ export class AddressRefresh {
     });
     context.peers.on('introduction', (socket, authenticated) => {
       respondToIntroduction(socket, authenticated, (contact) =>
-        this.#introduction(this.#checkMember(contact, authenticated)),
+        this.#respond(contact, authenticated),
       );
     });
+  }
+
+  #respond(contact: Contact, authenticated: AuthenticatedNode): Introduction {
+    const refusal = this.#checkMember(contact, authenticated);
+    const needsSeeds = refusal === undefined && contact.introduction.stage === 'forming';
+    const seen = needsSeeds ? listVoters(this.#context.members.all) : [];
+    return { ...this.#introduction(refusal), seen };
   }
 
   /** Returns why the node is not a member. For a member, records its address instead. */

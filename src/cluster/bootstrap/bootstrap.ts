@@ -127,12 +127,10 @@ class Bootstrap {
       switch (decision.kind) {
         case 'refuse':
           throw new CodedError('config_invalid', decision.reason, { hint: decision.hint });
-        case 'follow': {
-          const seeds = otherNodesOf(this.#view).map(initialMemberOf);
-          writeMemberList(config.node.data, seedsFileName, seeds, effects);
+        case 'follow':
+          writeMemberList(config.node.data, seedsFileName, decision.seeds, effects);
           log.info({ by: decision.by }, 'the cluster exists, and this node is a member');
           return undefined;
-        }
         case 'create': {
           const reason = await this.#collectCommitments(decision.initialMembers, decision.digest);
           if (reason === undefined) return this.#create(decision.initialMembers);

@@ -2,6 +2,7 @@
 // expected number of nodes must have found each other, every discovered address must have
 // responded, and each node must have durably committed to the same configuration. The node with the
 // smallest name then creates the cluster. No I/O.
+import { isNodeName } from '#base/identity/names.ts';
 import { configurationDigest, formatMemberArgument, type InitialMember } from './introduction.ts';
 import type { Contact, LocatedContact } from './introduction-exchange.ts';
 
@@ -30,8 +31,8 @@ export type Decision =
   | { readonly kind: 'wait'; readonly reason: string }
   /** Waiting will not help. */
   | { readonly kind: 'refuse'; readonly reason: string; readonly hint: string }
-  /** The cluster exists and this node is a member. */
-  | { readonly kind: 'follow'; readonly by: string }
+  /** The cluster exists and this node is a member. It trusts `seeds` until it has the record. */
+  | { readonly kind: 'follow'; readonly by: string; readonly seeds: readonly InitialMember[] }
   /** All nodes agree. This node creates the cluster once the others have committed. */
   | {
       readonly kind: 'create';
@@ -113,13 +114,33 @@ const checkExistingCluster = (
 ): Decision | undefined => {
   const members = others.filter(({ introduction }) => introduction.stage === 'member');
   const acceptingMember = members.find(({ introduction }) => introduction.nonMemberReason === '');
-  if (acceptingMember !== undefined) return { kind: 'follow', by: acceptingMember.name };
+  if (acceptingMember !== undefined) {
+    const seeds = seedsOf(self, others, acceptingMember);
+    return { kind: 'follow', by: acceptingMember.name, seeds };
+  }
   const [member] = members;
   if (member === undefined) return undefined;
   return refuse(
     `${member.name} at ${member.address} already belongs to a cluster without this node: ${member.introduction.nonMemberReason}`,
     `If this node replaces a member, remove that one first, and give this one a new key (docs/guides/own-pki.md). To join, run this on a voter and start this node again: stockade admit --node '${formatMemberArgument(self)}'`,
   );
+};
+
+/**
+ * The nodes that have responded, and the other voters that `member` lists. One that is unreachable
+ * just now may need this node's vote before any leader has sent it the cluster record.
+ */
+const seedsOf = (
+  self: InitialMember,
+  others: readonly Contact[],
+  member: Contact,
+): readonly InitialMember[] => {
+  const reached = others.map(initialMemberOf);
+  const reachedNames = new Set([self, ...reached].map(({ name }) => name));
+  const unreached = member.introduction.seen.filter(
+    ({ name }) => isNodeName(name) && !reachedNames.has(name),
+  );
+  return [...reached, ...unreached];
 };
 
 const checkExpectedCount = (

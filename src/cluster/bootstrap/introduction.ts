@@ -8,6 +8,7 @@ import { matches, parseMessage } from '#base/json/schema.ts';
 import { hexDigits } from '#base/json/shapes.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
+import type { MemberRecord } from '#protocol/member.ts';
 import { keyPinOf } from '#security/tls/certificate.ts';
 import type { PeerMaterial } from '#security/tls/tls-options.ts';
 
@@ -50,7 +51,10 @@ const introductionMessage = Type.Object({
   expect: Type.Integer(),
   /** Set if the sender's settings name a backup to create the cluster from. Absent in 1.5. */
   startsFromBackup: Type.Optional(Type.Boolean()),
-  /** The nodes that the sender has contacted, including itself. */
+  /**
+   * The nodes that the sender has contacted, including itself. A member instead lists its voters,
+   * if the receiver is a member that is still bootstrapping. In 1.5 it lists none.
+   */
   seen: Type.Immutable(Type.Array(initialMember, { maxItems: listedNodesMax })),
   /** Why the sender cannot bootstrap, or empty. */
   obstacle: printable,
@@ -96,6 +100,23 @@ const hasValidAddresses = ({ peerAddress, apiUrl }: Introduction | InitialMember
   apiUrl.startsWith('https://') &&
   parseHostPort(apiUrl.slice('https://'.length)) !== undefined;
 
+const isInitialMember = (member: unknown): member is InitialMember =>
+  matches(initialMember, member) && hasValidAddresses(member);
+
+/** The voters among `records`, as far as an introduction can list them. */
+export const listVoters = (records: readonly MemberRecord[]): readonly InitialMember[] =>
+  records
+    .filter(({ readReplica }) => readReplica !== true)
+    .map(({ name, storeId, keyPin, peerAddress, apiUrl }) => ({
+      name,
+      storeId,
+      keyPin,
+      peerAddress,
+      apiUrl,
+    }))
+    .filter(isInitialMember)
+    .slice(0, listedNodesMax);
+
 /** The value of `stockade admit --node`. It holds no secret. */
 export const formatMemberArgument = ({
   name,
@@ -110,7 +131,7 @@ export const parseMemberArgument = (text: string): InitialMember | undefined => 
   const [name, peerAddress, apiUrl, storeId, keyPin = '', ...rest] = text.split(',');
   if (!/^[0-9a-f]{64}$/.test(keyPin) || rest.length > 0) return undefined;
   const member: unknown = { name, storeId, keyPin, peerAddress, apiUrl };
-  return matches(initialMember, member) && hasValidAddresses(member) ? member : undefined;
+  return isInitialMember(member) ? member : undefined;
 };
 
 /** This node's entry for the initial configuration. */

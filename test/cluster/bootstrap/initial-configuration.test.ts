@@ -157,7 +157,11 @@ test('an existing cluster is joined by its members and never bootstrapped again'
     stage: 'member',
     nonMemberReason: 'n1 is not in the cluster record',
   });
-  assert.deepEqual(decide(viewOf(1, [rejecting, accepting])), { kind: 'follow', by: 'n3' });
+  assert.deepEqual(decide(viewOf(1, [rejecting, accepting])), {
+    kind: 'follow',
+    by: 'n3',
+    seeds: three.slice(1),
+  });
   assert.match(
     reasonOf(viewOf(1, [rejecting, contact(3)])),
     /^refuse: n2 .* already belongs to a cluster/,
@@ -225,4 +229,12 @@ test('an introduction round-trips and malformed ones are rejected', () => {
   for (const text of ['', '{', '[]', 'null']) {
     assert.equal(decodeIntroduction(Buffer.from(text)), undefined, text);
   }
+});
+
+test("a member's list adds the voters that did not respond, and replaces none that did", () => {
+  const forged = { ...initialMember(2), keyPin: 'another pin' };
+  const invalid = { ...initialMember(5), name: 'not a name' };
+  const seen = [initialMember(1), forged, initialMember(3), initialMember(4), invalid];
+  const decision = decide(viewOf(3, [contact(1, { stage: 'member', seen }), contact(2)]));
+  assert.deepEqual(decision, { kind: 'follow', by: 'n1', seeds: [1, 2, 4].map(initialMember) });
 });

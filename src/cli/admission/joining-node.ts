@@ -30,6 +30,7 @@ import {
 } from '#config/data-directory/node-files.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { newPrivateKey } from '#security/tls/build-certificate.ts';
+import { trustedVotersOf } from '#security/tls/deny-list.ts';
 import {
   checkHttpsMaterial,
   checkPeerMaterial,
@@ -119,13 +120,14 @@ export const completeJoiningDirectory = (
     write(join(directory.certs, 'https.crt'), response.httpsCertificate, publicFileMode);
     write(join(directory.certs, 'client-ca.crt'), response.clientCa, publicFileMode);
     write(directory.auth, response.authFile);
-    const { members, dataFormat, joinSettings } = decodeClusterRecord(response.clusterRecord);
+    const record = decodeClusterRecord(response.clusterRecord);
+    const { dataFormat, joinSettings } = record;
     if (dataFormat !== undefined) {
       // Otherwise the entries from before the switch would bring users into the database.
       const identity = readDirectoryIdentity(directory.data, effects.files);
       writeIdentity(directory.data, { ...identity, isSwitched: true }, effects);
     }
-    const voters = members.filter(({ readReplica }) => readReplica !== true);
+    const voters = trustedVotersOf(record);
     write(join(directory.data, seedsFileName), formatMemberList(voters));
     const foreignKeys = readForeignKeysSetting(response.clusterRecord);
     const ownConfig = formatMemberConfig('stockade join', joiningNode.name, addresses, foreignKeys);

@@ -55,7 +55,7 @@ export class AddressRefresh {
   #respond(contact: Contact, authenticated: AuthenticatedNode): Introduction {
     const refusal = this.#checkMember(contact, authenticated);
     const needsSeeds = refusal === undefined && contact.introduction.stage === 'forming';
-    const seen = needsSeeds ? listVoters(this.#context.members.all) : [];
+    const seen = needsSeeds ? listVoters(this.#context.members.latest.record) : [];
     return { ...this.#introduction(refusal), seen };
   }
 

@@ -8,8 +8,9 @@ import { matches, parseMessage } from '#base/json/schema.ts';
 import { hexDigits } from '#base/json/shapes.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
-import type { MemberRecord } from '#protocol/member.ts';
+import type { ClusterRecord } from '#protocol/member.ts';
 import { keyPinOf } from '#security/tls/certificate.ts';
+import { trustedVotersOf } from '#security/tls/deny-list.ts';
 import type { PeerMaterial } from '#security/tls/tls-options.ts';
 
 const formatVersion = 1;
@@ -103,10 +104,9 @@ const hasValidAddresses = ({ peerAddress, apiUrl }: Introduction | InitialMember
 const isInitialMember = (member: unknown): member is InitialMember =>
   matches(initialMember, member) && hasValidAddresses(member);
 
-/** The voters among `records`, as far as an introduction can list them. */
-export const listVoters = (records: readonly MemberRecord[]): readonly InitialMember[] =>
-  records
-    .filter(({ readReplica }) => readReplica !== true)
+/** The voters that a new node may trust, as far as an introduction can list them. */
+export const listVoters = (record: ClusterRecord): readonly InitialMember[] =>
+  trustedVotersOf(record)
     .map(({ name, storeId, keyPin, peerAddress, apiUrl }) => ({
       name,
       storeId,

@@ -14,7 +14,8 @@ const hasCounters = (engine: Engine): boolean =>
  * @throws SQLite errors
  */
 export const compactCopy = (engine: Engine, path: string): void => {
-  engine.execute(`VACUUM INTO ${quoteString(path)}`);
+  // Each of the two files gets such a cache. Rows are copied in order, so more would not help.
+  engine.execute(`PRAGMA cache_size = -2048; VACUUM INTO ${quoteString(path)}`);
   if (!hasCounters(engine)) return;
   using copy = openEngine(path, { readonly: false });
   if (hasCounters(copy)) return;

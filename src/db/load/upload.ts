@@ -52,6 +52,8 @@ export interface BuiltFile extends ConvertedFile {
 export const copiesOnDisk = 4;
 
 const chunkBytes = 1024 * 1024;
+/** Larger strings would pile up outside the young generation. */
+const textChunkBytes = 64 * 1024;
 const seedBytes = 16;
 
 /** rqlite recognizes a database file by these bytes. */
@@ -224,6 +226,6 @@ export class Upload {
   }
 
   #statements(): Iterable<ScriptStatement> {
-    return readScript(readChunks(this.#input, this.#bytes, chunkBytes));
+    return readScript(readChunks(this.#input, this.#bytes, textChunkBytes));
   }
 }

@@ -103,7 +103,9 @@ def observe(connection, call):
         # Before Python 3.11, a second statement raised the first of these.
         seen = sqlite3.ProgrammingError
     except (sqlite3.Error, OverflowError, UnicodeError) as error:
-        seen = type(error)
+        # If sqlite3 cannot bind a value, it may wrap that error in the previous call's.
+        is_wrapped = isinstance(error.__context__, (OverflowError, UnicodeError))
+        seen = type(error.__context__ if is_wrapped else error)
     return seen, connection.in_transaction
 
 

@@ -1,3 +1,4 @@
+// The size of the page cache with which SQLite checks indexes.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { checkCachePragma, fitCheckCacheToBudget } from '#base/io/check-cache.ts';

@@ -74,7 +74,7 @@ export const compareCase = async (
 const classify = (
   way: Way,
   script: readonly string[],
-  { states, ending }: Expectation,
+  { states, ending, hasForgottenOrphan }: Expectation,
   error: string | undefined,
   content: string,
 ): readonly [outcome: string, isAllowed: boolean] => {
@@ -98,6 +98,8 @@ const classify = (
   if (refusal !== undefined) return [`refused: ${refusal}`, true];
   if (mayBeCut && /FOREIGN KEY constraint failed.*foreign_keys=OFF/.test(error))
     return ['refused: a deferred key that spans steps', true];
+  if (hasForgottenOrphan && error.includes('FOREIGN KEY constraint failed'))
+    return ['refused: an orphan that SQLite forgets', true];
   return ['it fails, but SQLite succeeds', false];
 };
 

@@ -25,6 +25,8 @@ export interface Expectation {
   readonly ending: 'success' | 'failure' | 'cascade';
   /** The script sets `foreign_keys` inside a transaction, where SQLite ignores it. */
   readonly hasIgnoredPragma: boolean;
+  /** It turns `defer_foreign_keys` off while that is off, and SQLite forgets an orphan. */
+  readonly hasForgottenOrphan: boolean;
 }
 
 export interface OracleOptions {
@@ -46,9 +48,20 @@ export const expectationOf = (
   const connection = new Connection(database, hasLastingDeferral);
   const states = [{ content: read(), isBoundary: true }];
   let hasIgnoredPragma = false;
-  const end = (ending: Expectation['ending']) => ({ states, ending, hasIgnoredPragma });
+  let hasForgottenOrphan = false;
+  const end = (ending: Expectation['ending']) => ({
+    states,
+    ending,
+    hasIgnoredPragma,
+    hasForgottenOrphan,
+  });
+  const hasOrphanWithoutDeferral = (): boolean =>
+    connection.isInTransaction &&
+    all('PRAGMA defer_foreign_keys')[0]?.[0] === 0 &&
+    all('PRAGMA foreign_key_check').length > 0;
   for (const sql of script) {
     hasIgnoredPragma ||= sql.startsWith('PRAGMA foreign_keys') && connection.isInTransaction;
+    hasForgottenOrphan ||= sql === 'PRAGMA defer_foreign_keys=OFF' && hasOrphanWithoutDeferral();
     if (!succeeds(() => connection.run(sql))) return end('failure');
     const before = states.at(-1)?.content ?? '';
     // A read would end SQLite's own deferral.

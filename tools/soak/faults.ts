@@ -67,6 +67,13 @@ export const leaderOf = async ({ cluster }: FaultContext): Promise<number> =>
 
 export const nodeName = (index: number): string => `n${index + 1}`;
 
+/** Makes a node the leader two times in three, because a leader's faults are the harder ones. */
+export const mostlyMakeLeader = async (context: FaultContext, index: number): Promise<void> => {
+  const { cluster, randomInteger } = context;
+  if (randomInteger(3) > 0)
+    await runCommand(cluster, 'transfer', nodeName(index), '--data', cluster.node(0).directory);
+};
+
 const killNode = async (context: FaultContext): Promise<string> => {
   const index = randomVictim(context);
   await context.cluster.node(index).kill();
@@ -152,10 +159,8 @@ const restart = async (context: FaultContext): Promise<string> => {
 
 /** Leaves a random amount of free space, between none and the level at which writes are refused. */
 const fillDisk = async (context: FaultContext): Promise<string> => {
-  const { cluster, disk } = context;
-  // The leader's disk is the harder case.
-  if (context.randomInteger(3) > 0)
-    await runCommand(cluster, 'transfer', 'n3', '--data', cluster.node(0).directory);
+  const { disk } = context;
+  await mostlyMakeLeader(context, 2);
   const leader = await leaderOf(context);
   const ballast = join(disk, 'ballast');
   const freeBytes = [0, 5 * mib, 30 * mib][context.randomInteger(3)] ?? 0;

@@ -1,9 +1,16 @@
 // The faults in which something is slow or never answers, for each path and link of a node.
 import { join } from 'node:path';
 import type { Calls, FileFault, FileFaults } from '#test/e2e/support/file-faults.ts';
-import { type Fault, type FaultContext, hold, leaderOf, nodeName, randomVictim } from './faults.ts';
+import {
+  type Fault,
+  type FaultContext,
+  hold,
+  leaderOf,
+  mostlyMakeLeader,
+  nodeName,
+  randomVictim,
+} from './faults.ts';
 import type { Direction } from './network.ts';
-import { runCommand } from './nodes.ts';
 
 interface Target {
   readonly name: string;
@@ -33,12 +40,9 @@ const targets: readonly Target[] = [
   { name: 'CA keys', calls: inNode('authority'), isEssential: false },
 ];
 
-/** Mostly makes the victim the leader, whose faults are the harder ones. */
 const chooseVictim = async (context: FaultContext): Promise<number> => {
-  const { cluster, randomInteger } = context;
   const index = randomVictim(context);
-  if (randomInteger(3) > 0)
-    await runCommand(cluster, 'transfer', nodeName(index), '--data', cluster.node(0).directory);
+  await mostlyMakeLeader(context, index);
   return index;
 };
 

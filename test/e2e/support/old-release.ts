@@ -3,8 +3,8 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 
-/** The commit from which the tests upgrade: that of 1.5.0. */
-export const previousRelease = 'db35597674a6ed733cbeb8c9b4308b6d9c84325f';
+/** The commit from which the tests upgrade: that of 1.6.0. */
+export const previousRelease = '5d3ff61bad488deb170cd85aa2d117a48d37065c';
 
 /** The commit of 1.5.0, the last release in which a DROP TABLE could delete child rows. */
 export const releaseWithCascadingDrop = 'db35597674a6ed733cbeb8c9b4308b6d9c84325f';

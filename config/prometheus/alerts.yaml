@@ -406,7 +406,7 @@ groups:
         labels: { severity: ticket, alarm: peer_outdated }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Run `stockade status` on that node to see the message. The named members are refused. Upgrade one minor release at a time, or all nodes at once. See docs/reference/upgrades.md#from-14-or-earlier"
+          action: "Run `stockade status` on that node to see the message. The named members are refused. Upgrade one minor release at a time, or all nodes at once. See docs/reference/upgrades.md#skipping-a-release"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="clock_differs"} == 1
         for: 2m

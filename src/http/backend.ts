@@ -159,8 +159,6 @@ export interface NodeView {
    * Counts replacements of the database. Schema indexes are comparable only within a generation.
    */
   readonly generation: number;
-  /** No member is known to run a release without writes that have a mark. */
-  readonly repeatableWrites: boolean;
   /** See `historyOf`. Empty while the node has no log. */
   readonly history: string;
 }

@@ -3,17 +3,14 @@
 
 /** The abilities of this release. The names are part of the peer protocol. */
 export const abilities = [
-  // Every peer has these. They are still announced, because 1.5 asks for them.
+  // Every peer has these. They are still announced, because 1.6 asks for some of them.
   'transaction-batons',
   'schema-rule',
   'purge',
   'view-rule',
   'audit-reads-rule',
-  // Since 1.5: the call `exchangeWitnesses`.
   'witnesses',
-  // Since 1.6: writes with a mark.
   'repeatable-writes',
-  // Since 1.6: `user:NAME` in the deny list, and the call `deniedDigest`.
   'user-denials',
 ] as const;
 
@@ -21,6 +18,6 @@ export type Ability = (typeof abilities)[number];
 
 /** A greeting names no release, so a peer is refused as older if it lacks this ability. */
 export const oldestPeer: { readonly release: string; readonly ability: Ability } = {
-  release: '1.5',
-  ability: 'witnesses',
+  release: '1.6',
+  ability: 'user-denials',
 };

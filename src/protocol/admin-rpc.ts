@@ -17,7 +17,7 @@ export interface AdminMember {
   readonly role: 'voter' | 'learner' | 'read-replica';
   /** It is connected to this node, or is this node. */
   readonly up: boolean;
-  /** What it announced. Absent unless it is up. */
+  /** What it announced. Absent unless it is up. `stockade deny` of 1.6 reads it. */
   readonly abilities?: readonly Ability[];
   /** Present if the member is on the deny list. */
   readonly denied?: boolean;
@@ -132,9 +132,9 @@ export interface DenyContext {
 /** The committed deny list, and the members that may not enforce it. */
 export interface DenialsInForce {
   readonly denied: readonly DeniedRecord[];
-  /** They run a release that ignores the entries of users, and confirms no others. */
-  readonly outdated: readonly string[];
-  /** The other members that have not confirmed the list. */
+  /** Always empty. The commands of 1.6 fail without it. */
+  readonly outdated?: readonly never[];
+  /** The members that have not confirmed the list. */
   readonly unconfirmed: readonly string[];
 }
 
@@ -164,7 +164,7 @@ export interface UsersChange {
 export interface UsersChanged {
   /** Members that have not confirmed that they enforce the change. */
   readonly unconfirmed: readonly string[];
-  /** Present if users were removed, whose certificates should now be denied. Since 1.6. */
+  /** Present if users were removed, whose certificates should now be denied. */
   readonly removal?: DenialsInForce & {
     readonly removed: readonly string[];
     readonly deniedBefore: readonly DeniedRecord[];

@@ -57,7 +57,7 @@ export const forwardKinds = [
 
 export type ForwardKind = (typeof forwardKinds)[number];
 
-/** `KIND_MARKED_REQUEST`, which differs from `request` only between nodes. */
+/** `KIND_MARKED_REQUEST`, as which a follower that runs 1.6 forwards a `request` with a mark. */
 const markedRequestKind = 17;
 
 const kindFrom = (number: number): ForwardKind | undefined =>
@@ -129,7 +129,7 @@ export interface ForwardRequest extends Sql, SqlOverrides {
   readonly tokenId: string;
   /** Of the client certificate with which the user logged in. */
   readonly serial?: string | undefined;
-  /** Of the same certificate. Nodes before 1.6 omit it. */
+  /** Of the same certificate. */
   readonly issuance?: Issuance | undefined;
   readonly requestId: string;
   readonly clientAddress: string;
@@ -148,8 +148,6 @@ export interface ForwardRequest extends Sql, SqlOverrides {
   /** Empty unless this is a step of an open transaction, or continues a result. */
   readonly transactionId: string;
   readonly claim?: BatonClaim | undefined;
-  /** Without it, a leader that runs 1.5 would let a DROP TABLE cascade. Later ones never do. */
-  readonly restrictsDrop?: boolean | undefined;
 }
 
 /** The leader's response, from which the follower builds the HTTP response. */
@@ -215,7 +213,7 @@ export function* encodeForwardRequest(request: ForwardRequest): Sliced<Buffer> {
     ...request,
     statements,
     format: formatVersion,
-    kind: request.mark === undefined ? forwardKinds.indexOf(request.kind) + 1 : markedRequestKind,
+    kind: forwardKinds.indexOf(request.kind) + 1,
     level: levels.indexOf(request.level) + 1,
   };
   return isLong(statements)

@@ -65,10 +65,7 @@ export const userDenialName = (user: string): string => userPrefix + user;
 export const isUserDenial = ({ name }: Pick<DeniedRecord, 'name'>): boolean =>
   name.startsWith(userPrefix);
 
-/**
- * The `issuer` of an entry that the removal of a user has added. A leader that runs 1.5 would drop
- * a field of its own.
- */
+/** The `issuer` of a deny-list entry that the removal of a user has added. */
 export const removalMark = 'removal';
 
 /** An entry in a backup store. */

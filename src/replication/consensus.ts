@@ -69,7 +69,7 @@ export interface Consensus {
 }
 
 /** What the first entry of a new cluster says about it. */
-export type InitialRecord = Pick<ClusterRecord, 'members' | 'origin' | 'dataFormat'>;
+export type InitialRecord = Pick<ClusterRecord, 'members' | 'origin'>;
 
 export interface ConsensusOptions {
   readonly config: NodeConfig;
@@ -122,8 +122,7 @@ export const commitFirstSnapshot = async (
   await using cleanUp = new AsyncDisposableStack();
   const log = cleanUp.adopt(await openLog(owner, logEvents), (opened) => opened.close());
   recordLogExists(config.node.data, identity, effects);
-  // In this format, no node takes members or users from the database, which came from elsewhere.
-  const first = firstEntry({ ...initial, dataFormat }, config);
+  const first = firstEntry(initial, config);
   if (!openConfigurationFile(config.node.data, identity, effects).write(withFirstSnapshot(first))) {
     throw new CodedError('disk_full', `${config.node.data} has no space for the first entry`, {
       hint: 'Free some space, and start this node again.',
@@ -210,16 +209,9 @@ const mayBeBehind = ({ membership, configurationEntries }: RaftStart): boolean =
   membersOf(membership).length > 1 || configurationEntries.length > 0;
 
 /**
- * A cluster of one starts in the current data format. With several members, the leader switches to
- * it later, once they have all connected.
+ * The first entry of a new cluster: its members and settings, in the term of its creation. In the
+ * current data format, no node takes members or users from a database that came from a backup.
  */
-const firstRecord = (initial: InitialRecord): ClusterRecord => ({
-  ...noClusterRecord,
-  ...initial,
-  ...(initial.members.length === 1 && { dataFormat }),
-});
-
-/** The first entry of a new cluster: its members and settings, in the term of its creation. */
 const firstEntry = (initial: InitialRecord, { db }: NodeConfig): Entry => ({
   index: logIndex(1),
   term: term(1),
@@ -232,7 +224,7 @@ const firstEntry = (initial: InitialRecord, { db }: NodeConfig): Entry => ({
       learnersNext: [],
       autoLeave: false,
     }),
-    context: withSettings(encodeClusterRecord(firstRecord(initial)), {
+    context: withSettings(encodeClusterRecord({ ...noClusterRecord, ...initial, dataFormat }), {
       foreignKeys: db.foreignKeys,
     }),
   }),

@@ -55,19 +55,15 @@ export class NodeDenials {
   async confirm(): Promise<DenialsInForce> {
     const { identity, members, peers, effects } = this.#options.node;
     const names = members.all.map(({ name }) => name);
-    const outdated = names.filter(
-      (name) => peers.transport.isUp(name) && !members.abilitiesOf(name).includes('user-denials'),
-    );
-    const asked = names.filter((name) => !outdated.includes(name));
     const digestAt = async (name: string): Promise<string | undefined> =>
       name === identity.name
         ? this.#digest
         : peers.calls.tryCall(name, peerCalls.deniedDigest, null, callTimeoutMs);
-    let unconfirmed = asked;
+    let unconfirmed = names;
     const isEnforced = async (): Promise<boolean> => {
       const expected = digestOf(this.#denied);
-      const digests = await Promise.all(asked.map(digestAt));
-      unconfirmed = asked.filter((_name, index) => digests[index] !== expected);
+      const digests = await Promise.all(names.map(digestAt));
+      unconfirmed = names.filter((_name, index) => digests[index] !== expected);
       return digests.every((digest) => (digest ?? expected) === expected);
     };
     const isAboutToPass = (denial: DeniedRecord): boolean => {
@@ -76,7 +72,7 @@ export class NodeDenials {
     };
     await pollUntil(isEnforced, confirmTimeoutMs, effects.clock);
     await pollUntil(() => !this.#denied.some(isAboutToPass), confirmTimeoutMs, effects.clock);
-    return { denied: this.#denied, outdated, unconfirmed };
+    return { denied: this.#denied, outdated: [], unconfirmed };
   }
 
   #apply(denied: readonly DeniedRecord[]): void {

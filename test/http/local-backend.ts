@@ -125,7 +125,6 @@ export class LocalBackend implements Backend {
       ready: true,
       quarantined: false,
       generation: 0,
-      repeatableWrites: true,
       history: '0123456789abcdef',
       ...this.viewOverrides,
     };

@@ -133,8 +133,8 @@ export const openNodePair = async (t: TestContext): Promise<readonly [PairedNode
   const pair = await Promise.all([open('n1'), open('n2')]);
   nodes = pair;
   await Promise.all(pair.map(({ raftNode }) => raftNode.state.serving));
-  // A new cluster appends one entry by itself, which must not land among those of a test.
-  await eventually('both nodes have applied the switch of the data format', async () =>
+  // The first leader's own entry must not land among those of a test.
+  await eventually('both nodes have applied the whole log', async () =>
     pair.every(({ raftNode: { formatSwitch, raft, state } }) => {
       const isLogApplied = state.view().appliedIndex === raft.lastIndex;
       return formatSwitch.status().database_cleared && isLogApplied;

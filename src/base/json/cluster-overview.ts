@@ -2,7 +2,7 @@
 import * as Type from 'typebox';
 import { closedObject, count, nullable } from './shapes.ts';
 
-/** Members that run 1.5 refuse a report with any other state. */
+/** A member refuses a peer's report with any other state, so a new one needs a field of its own. */
 export const requestStates = [
   'waiting',
   'authorizing',

@@ -158,7 +158,7 @@ const table = {
     severity: 'ticket',
     action:
       'The named members are refused. Upgrade one minor release at a time, or all nodes at once.',
-    guide: 'docs/reference/upgrades.md#from-14-or-earlier',
+    guide: 'docs/reference/upgrades.md#skipping-a-release',
   },
   clock_differs: {
     severity: 'ticket',

@@ -43,18 +43,12 @@ interface Subject {
 interface Context extends Omit<DenyContext, 'users'> {
   readonly cluster: ClusterId;
   readonly users: readonly UserEntry[];
-  /** It runs a release before 1.6, and has told only `cluster`. */
-  readonly isOutdated: boolean;
 }
 
 const readContext = async (node: AdminClient['node']): Promise<Context> => {
-  const { name, cluster, members } = await node.status();
-  const self = members.find((member) => member.name === name);
-  const isOutdated = self !== undefined && self.abilities?.includes('user-denials') !== true;
-  const known = isOutdated
-    ? { denied: [], users: '[]', certificateUser: undefined }
-    : await node.denyContext();
-  return { ...known, users: JSON.parse(known.users), cluster: clusterIdFrom(cluster), isOutdated };
+  const { cluster } = await node.status();
+  const known = await node.denyContext();
+  return { ...known, users: JSON.parse(known.users), cluster: clusterIdFrom(cluster) };
 };
 
 const named = (name: string): DenyTarget => ({ name, serial: '', issuer: '' });
@@ -86,12 +80,7 @@ const repeatable =
   ];
 
 /** A name that no user has may be that of a removed user, so it is accepted. */
-const userSubject = (name: string, { users, isOutdated }: Context): Subject => {
-  if (isOutdated) {
-    throw new CodedError('not_ready', 'this node runs a release that cannot deny a user', {
-      hint: 'Nothing was denied. Run the command on an upgraded voter, or use --serial.',
-    });
-  }
+const userSubject = (name: string, { users }: Context): Subject => {
   const user = users.find(({ username }) => username === name);
   const notes = user === undefined ? [] : describeOtherCredentials(user, 'certificates');
   return { target: named(userDenialName(name)), notes };
@@ -183,15 +172,14 @@ const formatDenial = (denial: DeniedRecord): string =>
 const describeLimits = (
   targets: readonly DenyTarget[],
   before: readonly DeniedRecord[],
-  inForce: DenialsInForce,
+  { denied, unconfirmed }: DenialsInForce,
 ): readonly string[] => {
-  const { denied, unconfirmed, outdated } = inForce;
   const isIn = (list: readonly DenyTarget[], { name }: DenyTarget): boolean =>
     list.some((other) => other.name === name);
   const entries = denied.filter((denial) => isUserDenial(denial) && isIn(targets, denial));
   return [
-    ...describeCutoffs(entries, inForce),
-    ...describeUnconfirmed(entries.length > 0 ? unconfirmed : [...unconfirmed, ...outdated]),
+    ...describeCutoffs(entries),
+    ...describeUnconfirmed(unconfirmed),
     ...before
       .filter((denial) => denial.issuer === removalMark && !isIn(denied, denial))
       .map(
@@ -214,10 +202,7 @@ const denySubjects = async (
   const targets = subjects.map(({ target }) => target);
   const denied = await node.deny({ deny: targets, lift: [], reason });
   // A denied node is disconnected, and so can confirm nothing.
-  const inForce =
-    targets.every(isNode) || context.isOutdated
-      ? { denied, outdated: [], unconfirmed: [] }
-      : await node.confirmDenials();
+  const inForce = targets.every(isNode) ? { denied, unconfirmed: [] } : await node.confirmDenials();
   printLines(targets.map((target) => formatOutcome(target, denied)));
   printNotes([
     ...subjects.flatMap(({ notes }) => notes),

@@ -1,7 +1,6 @@
 // What a command that revokes a credential reports: what is locked out, and what is not.
 
-import type { DenialsInForce, UsersChanged } from '#protocol/admin-rpc.ts';
-import { deniedMax } from '#protocol/cluster-record-codec.ts';
+import type { UsersChanged } from '#protocol/admin-rpc.ts';
 import { type DeniedRecord, userDenialName } from '#protocol/member.ts';
 import type { UserEntry } from '#security/auth/auth-file-schema.ts';
 import { signerFrom } from '#security/auth/jwt/signer.ts';
@@ -45,10 +44,7 @@ export const formatCutoff = (denial: DeniedRecord): string =>
   new Date(firstValidMsOf(denial)).toISOString().replace('.000', '');
 
 /** What to know about the cutoffs of users' entries that were just made. */
-export const describeCutoffs = (
-  entries: readonly DeniedRecord[],
-  { outdated }: DenialsInForce,
-): readonly string[] => {
+export const describeCutoffs = (entries: readonly DeniedRecord[]): readonly string[] => {
   if (entries.length === 0) return [];
   const aheadMs = Math.max(...entries.map(firstValidMsOf)) - Date.now();
   return [
@@ -61,11 +57,6 @@ export const describeCutoffs = (
           `warning: the cutoff is ${Math.ceil(aheadMs / 1000)} s ahead of this machine's clock, so issue a replacement only then; check the clocks of the voters`,
         ]
       : []),
-    ...(outdated.length > 0
-      ? [
-          `warning: not enforced on ${outdated.join(', ')}: a release before 1.6 still accepts these certificates. Upgrade it, or deny each one with --serial`,
-        ]
-      : []),
   ];
 };
 
@@ -73,7 +64,7 @@ export const describeUnconfirmed = (names: readonly string[]): readonly string[]
   names.length === 0
     ? []
     : [
-        `warning: not confirmed by ${names.join(', ')}: a node enforces the change once it has caught up, and that for a user only from release 1.6 on`,
+        `warning: not confirmed by ${names.join(', ')}: a node enforces the change once it has caught up`,
       ];
 
 /** Warns that a later user of the same name would get the certificates of these. */
@@ -104,10 +95,10 @@ export const describeRemoval = (
       : [
           `client certificates of ${formatNames(removed.filter(isRevoked))} from before ${formatCutoff(first)} are denied`,
         ]),
-    ...describeCutoffs(entries, removal),
+    ...describeCutoffs(entries),
     ...describeUnrevoked(
       removed.filter((user) => !isRevoked(user)),
-      denied.length >= deniedMax ? 'the deny list is full' : 'the leader runs a release before 1.6',
+      'the deny list is full',
     ),
   ];
 };

@@ -112,7 +112,7 @@ const clusterStore = (running: RunningNode, text: string): UserStore => ({
     for (let attempt = 1; ; attempt++) {
       const after = formatUsers(change(parseUsers(before)).map(withHashedPassword));
       try {
-        return await commit(running, before, { text: after, basedOn: usersDigest(before) });
+        return await commit(running, { text: after, basedOn: usersDigest(before) });
       } catch (error) {
         const isConflict = error instanceof CodedError && error.code === 'users_changed';
         if (!isConflict || attempt === attemptsMax) throw error;
@@ -120,7 +120,7 @@ const clusterStore = (running: RunningNode, text: string): UserStore => ({
       before = (await withLocalNode(running.directory, (node) => node.getUsers())) ?? before;
     }
   },
-  replace: (users) => commit(running, text, { text: formatUsers(users.map(withHashedPassword)) }),
+  replace: (users) => commit(running, { text: formatUsers(users.map(withHashedPassword)) }),
 });
 
 /** Plaintext passwords (`compat.plaintextPasswords`) never enter the Raft log. */
@@ -130,17 +130,9 @@ const withHashedPassword = (user: UserEntry): UserEntry => {
   return { ...user, password: hashPassword(password) };
 };
 
-const commit = async (
-  { directory, target }: RunningNode,
-  before: string,
-  change: UsersChange,
-): Promise<void> => {
+const commit = async ({ directory, target }: RunningNode, change: UsersChange): Promise<void> => {
   const { removal, ...changed } = await withLocalNode(directory, (node) => node.setUsers(change));
-  printNotes(
-    removal === undefined
-      ? describeUnrevoked(removedUsers(before, change.text), 'this node runs a release before 1.6')
-      : describeRemoval(removal),
-  );
+  if (removal !== undefined) printNotes(describeRemoval(removal));
   const denials = (removal?.removed ?? []).map((user) => ({
     name: userDenialName(user),
     serial: '',

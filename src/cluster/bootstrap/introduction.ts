@@ -50,11 +50,11 @@ const introductionMessage = Type.Object({
   stage: Type.Enum(['forming', 'joining', 'member']),
   /** `cluster.bootstrapExpect`, or 0 if the sender is not bootstrapping. */
   expect: Type.Integer(),
-  /** Set if the sender's settings name a backup to create the cluster from. Absent in 1.5. */
+  /** Set if the sender's settings name a backup to create the cluster from. */
   startsFromBackup: Type.Optional(Type.Boolean()),
   /**
    * The nodes that the sender has contacted, including itself. A member instead lists its voters,
-   * if the receiver is a member that is still bootstrapping. In 1.5 it lists none.
+   * if the receiver is a member that is still bootstrapping.
    */
   seen: Type.Immutable(Type.Array(initialMember, { maxItems: listedNodesMax })),
   /** Why the sender cannot bootstrap, or empty. */

@@ -207,13 +207,6 @@ export class Members extends EventEmitter<MemberEvents> {
     return name === this.#self ? abilities : (this.#abilities.get(name) ?? []);
   }
 
-  /** Whether a member has connected since this node started, and has not announced an ability. */
-  anyLacks(ability: Ability): boolean {
-    for (const name of this.#byName.keys())
-      if (this.#abilities.get(name)?.includes(ability) === false) return true;
-    return false;
-  }
-
   /** The addresses to dial, excluding denied nodes. Advertised addresses override the record. */
   addresses(): ReadonlyMap<NodeName, string> {
     const addresses = new Map(this.all.map(({ name, peerAddress }) => [name, peerAddress]));

@@ -13,8 +13,6 @@ import type { Followers } from '#cluster/leadership/followers.ts';
 import type { Leadership } from '#cluster/leadership/leadership.ts';
 import type { ChangeOf, ClusterChange } from '#cluster/peers/cluster-change.ts';
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
-import { deniedMax } from '#protocol/cluster-record-codec.ts';
-import { isUserDenial } from '#protocol/member.ts';
 import type { Raft } from '#raft/raft.ts';
 import { nodeId } from '#raft/types.ts';
 import type { Transport } from '#replication/transport/transport.ts';
@@ -152,7 +150,7 @@ export class MembershipChanges {
       // The leader does not evict itself, so this node takes over.
       await leadership.acquire(changeTimeoutMs, () => {
         const { leader } = raft.softState;
-        return leader !== undefined && (evicted.includes(leader) || this.#isTooOld(leader, change));
+        return leader !== undefined && evicted.includes(leader);
       });
       const { leader } = raft.softState;
       const outcome = leadership.isLeader
@@ -164,17 +162,6 @@ export class MembershipChanges {
     throw new CodedError('no_leader', 'no leader could be reached in time', {
       hint: 'Check that a majority of the voters are running and connected, then try again. If they are lost for good, see docs/guides/recovery.md.',
     });
-  }
-
-  /** A leader before 1.6 can neither deny a user nor make room in a full list. */
-  #isTooOld(leader: string, change: ClusterChange): boolean {
-    const { members } = this.#options;
-    if (change.type !== 'deny' || members.abilitiesOf(leader).includes('user-denials'))
-      return false;
-    const { targets } = change;
-    return (
-      targets.some(isUserDenial) || members.committed.denied.length + targets.length > deniedMax
-    );
   }
 
   /**

@@ -155,15 +155,15 @@ export const peerCalls = {
       appliedIndex: count(),
       /** For how long it has been applying the next entries. */
       applyingMs: count(),
-      /** Always true. Without it, 1.5 would not call `exchangeProfiles`. */
-      hasProfile: Type.Boolean(),
+      /** Always true, and never read. 1.6 refuses a reply without it. */
+      hasProfile: Type.Optional(Type.Boolean()),
     }),
   ),
   /** To a voter: the members, with their current addresses. */
   introduce: define(13, none, list(memberSchema, 1024)),
   /** The digest of the users that the peer enforces. */
   usersDigest: define(20, none, digest),
-  /** From a voter: the digest of the deny list that the peer enforces. Since 1.6. */
+  /** From a voter: the digest of the deny list that the peer enforces. */
   deniedDigest: define(85, none, digest),
   /** Between voters: the caller's profile, for the peer's. */
   exchangeProfiles: define(60, profileSchema, profileSchema),

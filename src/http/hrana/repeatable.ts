@@ -1,7 +1,7 @@
 // `/v3/repeatable`: a pipeline that a client may send again whenever it has no response. Each write
 // is applied once (attempt.ts). A transaction is never replayed: its COMMIT is looked up.
 //
-// It is a route of its own, because a node that runs 1.5 would ignore the headers, and write twice.
+// It is a route of its own, because a server that ignored the headers would write twice.
 // See "Repeating requests" in docs/reference/libsql.md.
 
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
@@ -96,7 +96,7 @@ export const repeatableRoute: FastifyPluginAsyncTypebox = async (app) => {
       closes: closesStream(requests),
     });
     try {
-      checkCluster(request, baton !== undefined);
+      requireLog(request);
       if (baton === undefined) return await run(reply, attempt, requests, null);
       return await (isRepeat ? repeatWithBaton : continueStream)(reply, attempt, requests, baton);
     } catch (error) {
@@ -106,14 +106,10 @@ export const repeatableRoute: FastifyPluginAsyncTypebox = async (app) => {
   });
 };
 
-/** @throws CodedError `not_ready`, or `not_found` as from a node that lacks the route */
-const checkCluster = ({ server }: FastifyRequest, hasBaton: boolean): void => {
-  const { history, repeatableWrites } = server.services.backend.view;
-  if (history === '') throw new CodedError('not_ready', 'This node has no log yet; try again');
-  // Every release can continue a transaction, and look it up.
-  if (repeatableWrites || hasBaton) return;
-  const hint = 'Use /v3/pipeline, without repeats, until all members are upgraded.';
-  throw new CodedError('not_found', 'A member runs a release without this route', { hint });
+/** @throws CodedError `not_ready` */
+const requireLog = ({ server }: FastifyRequest): void => {
+  if (server.services.backend.view.history === '')
+    throw new CodedError('not_ready', 'This node has no log yet; try again');
 };
 
 const addMark = (reply: FastifyReply): void => {

@@ -33,7 +33,6 @@ export const messageOf = (
     idempotencyKey: 'idempotencyKey' in request ? (request.idempotencyKey ?? '') : '',
     mark: 'mark' in request ? request.mark : undefined,
     foreignKeys: 'foreignKeys' in request ? request.foreignKeys : undefined,
-    restrictsDrop: true,
     doubleQuotedStrings: options.doubleQuotedStrings,
     render: options.render,
     level,

@@ -255,8 +255,8 @@ export class ForwardedRequests {
   #callerOf(message: ForwardRequest, charge: Charge): Caller {
     const { auth, denied } = this.#options;
     const { user, tokenId, serial, issuance, requestId, clientAddress: address } = message;
-    // The client's node may not have learnt of a denial yet. One before 1.6 sends only the serial.
-    const certificate = serial && { serial, issuer: '', issuedMs: Infinity, ...issuance };
+    // The client's node may not have learnt of a denial yet.
+    const certificate = serial && issuance && { serial, ...issuance };
     return {
       user,
       tokenId,

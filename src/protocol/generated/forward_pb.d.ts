@@ -21,7 +21,6 @@ export interface ForwardRequest {
   doubleQuotedStrings?: boolean;
   tokenId: string;
   claim: BatonClaim | null;
-  restrictsDrop?: boolean;
   serial?: string;
   mark?: string;
   issuance: Issuance | null;

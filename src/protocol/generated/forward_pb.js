@@ -17,11 +17,6 @@ const descriptor = {
           "doubleQuotedStrings"
          ]
         },
-        "_restrictsDrop": {
-         "oneof": [
-          "restrictsDrop"
-         ]
-        },
         "_serial": {
          "oneof": [
           "serial"
@@ -122,14 +117,6 @@ const descriptor = {
          "type": "BatonClaim",
          "id": 20
         },
-        "restrictsDrop": {
-         "type": "bool",
-         "id": 21,
-         "protoName": "restricts_drop",
-         "options": {
-          "proto3_optional": true
-         }
-        },
         "serial": {
          "type": "string",
          "id": 22,
@@ -149,6 +136,12 @@ const descriptor = {
          "id": 30
         }
        },
+       "reserved": [
+        [
+         21,
+         21
+        ]
+       ],
        "nested": {
         "Kind": {
          "values": {

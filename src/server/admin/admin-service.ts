@@ -78,7 +78,7 @@ export const createAdminService = (channel: Channel, context: AdminContext) => {
         return members.committed.denied;
       }),
 
-    /** What `stockade deny` needs to know before a change. Since 1.6, like the next. */
+    /** What `stockade deny` needs to know before a change. */
     denyContext: (): DenyContext => ({
       denied: members.committed.denied,
       users: users.text,

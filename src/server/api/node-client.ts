@@ -122,7 +122,6 @@ export class ApiServerBackend implements Backend {
       ready: false,
       quarantined: false,
       generation: 0,
-      repeatableWrites: false,
       history: '',
     };
   }

@@ -3,11 +3,9 @@ import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { encodeForwardRequest } from '#protocol/forward.ts';
-import { atOnce } from '#protocol/sliced.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { buildOfCommit, previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
+import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { startPatientCluster } from '#test/e2e/support/token-users.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
@@ -157,7 +155,7 @@ test('history, undo and purge see one write, and a rebuilt cluster does not repe
 const needsRelease = requiresCommit(previousRelease);
 
 test(
-  'the previous release replays repeated writes, and as the leader gets none',
+  'the previous release replays repeated writes, and recognizes repeats as a follower and as the leader',
   needsRelease,
   async (t) => {
     // The response depends on which release leads.
@@ -173,36 +171,18 @@ test(
 
     startNode(t, config, 'ignore', programOfCommit(previousRelease));
     await waitUntilReady(cluster, 2);
-    await cluster.transferTo(2);
-    await assertReplicasMatch(cluster);
-    for (const at of [0, 1, 2]) {
-      assert.match((await call.repeat(postTo(cluster, at))).codes, /^not_found .* final$/i);
-      assert.deepEqual(await valuesAt(cluster, at), [value]);
+    const values = [value];
+    for (const leader of [2, 0]) {
+      await cluster.transferTo(leader);
+      for (const at of [0, 1, 2]) {
+        const post = postTo(cluster, at);
+        assert.equal(returnedBy(await call.repeat(post)), value);
+        const next = new Call([insert], { mark: await fetchMark(post) });
+        values.push(returnedBy(await next.first(post)));
+        assert.equal(returnedBy(await next.repeat(post)), values.at(-1));
+      }
     }
+    assert.deepEqual(await valuesAt(cluster, 0), values);
+    await assertReplicasMatch(cluster);
   },
 );
-
-test('the previous release declines a forwarded write with a mark', needsRelease, async () => {
-  // The leader may change to such a node after a follower has accepted the request.
-  const old = await import(join(buildOfCommit(previousRelease), '../src/protocol/forward.ts'));
-  const request = {
-    kind: 'request',
-    level: 'weak',
-    texts: [],
-    statements: [],
-    transaction: false,
-    render: 1,
-    user: 'ada',
-    tokenId: '',
-    requestId: '',
-    clientAddress: '',
-    transactionId: '',
-    timeoutMs: 1,
-    linearizableTimeoutMs: 0,
-    dbTimeoutMs: 0,
-    idempotencyKey: 'k',
-  } as const;
-  const kindOf = (mark?: string) =>
-    old.decodeForwardHeader(atOnce(encodeForwardRequest({ ...request, mark })))?.kind;
-  assert.deepEqual([kindOf(), kindOf('0123456789abcdef-1')], ['request', undefined]);
-});

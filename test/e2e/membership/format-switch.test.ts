@@ -1,5 +1,5 @@
-// Three nodes go from 1.0 to this build, with which 1.0 shares no cluster. It runs only if
-// STOCKADE_UPGRADE_FROM names the commit or tag of that release.
+// Data format 3, in a new cluster and in one of 1.0, which shares no cluster with this build. The
+// upgrade runs only if STOCKADE_UPGRADE_FROM names the commit or tag of that release.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { appendFileSync, readFileSync } from 'node:fs';
@@ -28,6 +28,16 @@ interface Store {
   readonly denied: readonly { readonly serial?: string }[];
   readonly raft: { readonly last_log_index: number; readonly last_snapshot_index: number };
 }
+
+test('a new cluster has format 3, although one member has never connected', async (t) => {
+  const cluster = await Cluster.withoutNodes(3);
+  t.after(() => cluster.remove());
+  await Promise.all([0, 1].map((at) => cluster.node(at).serve()));
+  for (const at of [0, 1]) {
+    const { json } = await cluster.request(at, '/status?key=store.format');
+    assert.partialDeepStrictEqual(json, { version: 3, waiting_for: [] });
+  }
+});
 
 test('an upgrade of the data format loses no write, user or denial', options, async (t) => {
   const old = programOfCommit(oldCommit ?? '');

@@ -10,7 +10,11 @@ import { flipBit } from '#test/db/flip-bit.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { type Status, untilArchived } from '#test/e2e/backup/stores.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { previousRelease, programOfCommit, refusedRelease } from '#test/e2e/support/old-release.ts';
+import {
+  previousRelease,
+  programOfCommit,
+  releaseWithoutWitnesses,
+} from '#test/e2e/support/old-release.ts';
 import { compactLog } from '#test/e2e/support/writes.ts';
 import { Cluster, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
 import { stockade } from '#test/harness/command.ts';
@@ -226,9 +230,9 @@ test(
 
 test(
   'nor is a snapshot in a data directory of 1.4, which did not record its sender',
-  requiresCommit(refusedRelease),
+  requiresCommit(releaseWithoutWitnesses),
   async (t) => {
-    const nodes = await openCluster(t, steady, programOfCommit(refusedRelease));
+    const nodes = await openCluster(t, steady, programOfCommit(releaseWithoutWitnesses));
     await nodes.damage(0, 'old', 'table');
     await nodes.sendSnapshot();
     const rightFile = nodes.databaseOf(1);

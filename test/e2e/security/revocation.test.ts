@@ -23,7 +23,7 @@ import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
 import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
 import { Cluster, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
-import { stockade } from '#test/harness/command.ts';
+import { RunningCommand, stockade } from '#test/harness/command.ts';
 import { type RequestOptions, sendRequest } from '#test/harness/request.ts';
 import { retryUntilReady } from '#test/harness/retry.ts';
 import { eventually } from '#test/harness/wait.ts';
@@ -412,38 +412,33 @@ test('REV-05 denying a mistyped name fails', async () => {
 });
 
 test(
-  'REV-05 the commands name a member that is down or runs 1.5',
+  'REV-05 the commands name a member that is down, and work with the previous release',
   requiresCommit(previousRelease),
   async () => {
     const { name, ours } = users.get('passwd') ?? assert.fail();
     await stop(2, 'SIGINT');
     assert.match(await run('deny', '--user', name), /not confirmed by n3:/);
-    start(2, programOfCommit(previousRelease));
+    const old = programOfCommit(previousRelease);
+    start(2, old);
     await waitUntilReady(cluster, 2);
     await cluster.transferTo(2);
-    assert.match(
-      await run('user', 'remove', 'token-revoke'),
-      /of token-revoke are not revoked, because the leader runs a release before 1\.6/,
-    );
-    const refused = await stockade(['deny', '--user', name, '--config', nodeAt(2).config]);
-    assert.match(refused.stderr, /cannot deny a user/);
-    assert.match(await run('deny', '--user', name), /not enforced on n3:/);
-    assert.match(await run('user', 'remove', 'signer-revoke'), /are denied.*not enforced on n3:/s);
-    assert.deepEqual(await Promise.all([0, 1, 2].map((at) => logsIn(at, ours))), [
-      false,
-      false,
-      true,
-    ]);
+    const removal = await run('user', 'remove', 'token-revoke');
+    assert.match(removal, /of token-revoke from before \S+ are denied/);
+    assert.doesNotMatch(removal + (await run('deny', '--user', name)), /not confirmed|not yet/);
+    for (const at of [0, 1, 2]) assert.equal(await logsIn(at, ours), false);
 
-    // The entries survive a change that the older release makes.
-    const list = await run('deny', '--list');
-    await cluster.transferTo(2);
-    assert.match(await run('deny', '--serial', 'AB'), /not confirmed by n3:/);
-    assert.ok((await run('deny', '--list')).startsWith(list));
+    // During an upgrade, the command and the node can be of different releases.
+    for (const [at, program] of [
+      [0, old],
+      [2, undefined],
+    ] as const) {
+      const args = ['deny', '--user', name, '--config', nodeAt(at).config];
+      const command = new RunningCommand(args, { program });
+      assert.equal(await command.waitForExit(), 0, command.stderr);
+    }
     await stop(2, 'SIGINT');
     start(2);
     await waitUntilReady(cluster, 2);
-    assert.equal(await logsIn(2, ours), false);
   },
 );
 

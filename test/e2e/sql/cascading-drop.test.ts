@@ -6,14 +6,12 @@ import { restoreRows, storeKinds } from '#test/e2e/backup/stores.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
 import { programOfCommit, releaseWithCascadingDrop } from '#test/e2e/support/old-release.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
-import { Cluster, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
+import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
 
 process.umask(0o077);
 
 const needsRelease = requiresCommit(releaseWithCascadingDrop);
 
-// The response depends on which release leads.
-const settings = `raft: { electionMs: ${steadyElectionMs} }\n`;
 const schema = `CREATE TABLE p(id PRIMARY KEY); CREATE TABLE t(a, p REFERENCES p ON DELETE CASCADE);
   INSERT INTO p VALUES (1); INSERT INTO t VALUES ('child', 1), ('other', NULL)`;
 const drop = 'PRAGMA foreign_keys=ON; DROP TABLE p';
@@ -33,30 +31,18 @@ test(
   },
 );
 
-test('a cluster with 1.5 stays identical, whichever release leads', needsRelease, async (t) => {
+test('a node that missed such a DROP applies it after the upgrade', needsRelease, async (t) => {
   const old = programOfCommit(releaseWithCascadingDrop);
-  const cluster = await Cluster.startWith(settings, ['--no-restart'], 3, old);
+  const cluster = await Cluster.startFromNothing(3, ['--no-restart'], old);
   t.after(() => cluster.remove());
-  const [upgraded, notUpgraded] = [0, 1];
-  const { pid, config } = cluster.file.nodes[upgraded] ?? assert.fail();
-  await killPid(pid, 'SIGINT');
-  startNode(t, config);
-  await waitUntilReady(cluster, upgraded);
-  await cluster.execute(notUpgraded, [schema]);
+  const [behind, ...others] = cluster.file.nodes;
+  await killPid(behind?.pid ?? assert.fail(), 'SIGINT');
+  await cluster.waitForLeader(1);
+  for (const sql of [schema, drop]) await cluster.execute(1, [sql]);
+  await Promise.all(others.map(({ pid }) => killPid(pid, 'SIGINT')));
 
-  const sendDrop = async (at: number): Promise<string> =>
-    (await cluster.request(at, '/db/execute', { body: JSON.stringify([drop]) })).text;
-  const assertRows = async (...expected: readonly string[]): Promise<void> => {
-    for (const at of [0, 1, 2])
-      assert.deepEqual((await cluster.queryReplica(at, 'SELECT a FROM t')).flat(), expected);
-  };
-
-  await cluster.transferTo(upgraded);
-  assert.match(await sendDrop(notUpgraded), /cannot drop the table p/);
-  await assertRows('child', 'other');
-
-  await cluster.transferTo(notUpgraded);
-  assert.match(await sendDrop(upgraded), /dropping the table p would delete/);
-  assert.doesNotMatch(await sendDrop(notUpgraded), /error/);
-  await assertRows('other');
+  for (const { config } of cluster.file.nodes) startNode(t, config);
+  for (const at of [0, 1, 2]) await waitUntilReady(cluster, at);
+  for (const at of [0, 1, 2])
+    assert.deepEqual(await cluster.queryReplica(at, 'SELECT a FROM t'), [['other']]);
 });

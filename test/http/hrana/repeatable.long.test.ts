@@ -313,14 +313,9 @@ test('a transaction that can be neither keyed nor looked up is never applied twi
   assert.equal(await count(), 2);
 });
 
-test('beside an older member only open transactions go on, and a foreign baton is refused', async (context) => {
-  const { leader, atLeader, mark, count, begin } = await open(context);
-  const baton = await begin();
-  leader.backend.viewOverrides = { repeatableWrites: false };
-  const call = new Call([execute(insert)], { mark });
-  assert.equal((await call.first(atLeader)).codes, 'NOT_FOUND no final');
-  assert.equal((await new Call([execute('COMMIT')], { baton }).first(atLeader)).codes, 'ok ok');
+test('a foreign baton is refused', async (context) => {
+  const { atLeader, mark, count } = await open(context);
   const foreign = new Call([execute(insert)], { mark, baton: 'initial' });
   assert.equal((await foreign.first(atLeader)).codes, 'BAD_REQUEST no final');
-  assert.equal(await count(), 1);
+  assert.equal(await count(), 0);
 });

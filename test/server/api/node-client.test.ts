@@ -29,7 +29,6 @@ const push = {
   leaderContactMs: 7,
   dataAgeMs: 7,
   inheritedIndex: 0,
-  repeatableWrites: true,
   history: '',
   ready: true,
   quarantined: false,

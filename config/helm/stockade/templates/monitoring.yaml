@@ -240,7 +240,7 @@ spec:
           labels: { severity: ticket, alarm: peer_outdated }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Run `stockade status` in that pod to see the message. The named members are refused. Upgrade one minor release at a time, or all nodes at once. See docs/reference/upgrades.md#from-14-or-earlier"
+            action: "Run `stockade status` in that pod to see the message. The named members are refused. Upgrade one minor release at a time, or all nodes at once. See docs/reference/upgrades.md#skipping-a-release"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="clock_differs", {{ $cluster }}} == 1
           for: 2m

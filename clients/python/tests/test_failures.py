@@ -156,7 +156,7 @@ def test_a_script_that_has_committed_a_part_is_not_retryable(db, connect, relay)
 def test_at_the_deadline_a_write_that_was_sent_is_unknown(db, connect, relay, monkeypatch):
     # The deadline passes when the relay has taken its fault, however slow the machine is.
     seconds = property(lambda _: 0 if relay.faults else 1000)
-    monkeypatch.setattr(stockadedb.nodes.Stopwatch, "seconds", seconds)
+    monkeypatch.setattr(stockadedb.process.Stopwatch, "seconds", seconds)
     for sql, error in (
         (INSERT, stockadedb.OutcomeUnknownError),
         ("SELECT 1", stockadedb.RetryableError),

@@ -185,11 +185,3 @@ def test_threads_share_a_connection_only_on_request_and_lose_no_write(db, login)
         assert isinstance(threads.submit(db.commit).exception(), sqlite3.ProgrammingError)
         list(threads.map(insert, range(12)))
     assert db.execute("SELECT count(*) FROM t").fetchone() == (12,)
-
-
-def test_a_forked_process_does_not_use_the_socket_of_its_parent(db):
-    [node] = db._session._cluster._nodes
-    child = os.fork()
-    if child == 0:
-        os._exit(0 if node.take_connection().sock is None else 1)
-    assert os.waitpid(child, 0)[1] == 0

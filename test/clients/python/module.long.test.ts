@@ -30,9 +30,10 @@ test('the client at one node', needsPython, async (t) => {
     );
     await run(['python3', '-m', 'venv', directory]);
     const [pip, ownPython] = [join(directory, 'bin/pip'), join(directory, 'bin/python')];
-    await run([pip, 'install', '--no-index', packWheel(directory)]);
+    const versions = ['-c', join(sources, 'tests/requirements.txt')];
+    await run([pip, 'install', packWheel(directory), ...versions]);
     assert.equal(await run([ownPython, '-c', first], variables, directory), "[(1, 'hello')]\n");
-    await run([pip, 'install', 'sqlalchemy', '-c', join(sources, 'tests/requirements.txt')]);
+    await run([pip, 'install', 'sqlalchemy', ...versions]);
     const output = await run([ownPython, '-c', [first, ...later].join('')], variables, directory);
     assert.match(output, /\nhello!\n$/);
   });

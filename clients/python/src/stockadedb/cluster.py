@@ -6,11 +6,11 @@ own record of that attempt settles the call. No refusal of a later attempt does.
 See "Repeating requests" in docs/reference/libsql.md.
 """
 
+import contextlib
 import itertools
 import json
-import os
+import logging
 import random
-import re
 import secrets
 import ssl
 import time
@@ -18,11 +18,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal
 
+from .credentials import Credential, Credentials
 from .errors import error_from, outcome_unknown, transaction_closed
-from .nodes import Exchange, Health, Loss, Node, Reply, Stopwatch, Target, find_target
-from .statement import Json
+from .exchange import Exchange, Loss, Node, Reply
+from .nodes import Health, Target, find_target
+from .process import Stopwatch
+from .statement import Json, decode
 
-Path = str | os.PathLike[str]
 #: `write` is any statement outside a transaction that is not known to be a `read`.
 Purpose = Literal["read", "write", "begin", "step", "commit", "rollback"]
 
@@ -30,60 +32,74 @@ Purpose = Literal["read", "write", "begin", "step", "commit", "rollback"]
 _REPEAT_SECONDS_MAX = 30
 #: While a response is late, the client asks this often who leads.
 _LATE_SECONDS = 1
+#: Enough to read a response that has already arrived.
+_GRACE_SECONDS = 0.01
 #: A former leader forwards requests without an error, so only asking again finds its successor.
 _TARGET_SECONDS_MAX = 10
 #: A repeat needs the cluster to remember all writes since its mark, so a mark must be recent.
 _MARK_SECONDS_MAX = 10
+#: The header Stockade-Timeout-Ms needs a finite number.
+_TIMEOUT_SECONDS_MAX = 86_400
 
+_ENCODER = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":"))
+_DECODER = json.JSONDecoder(object_hook=decode)
 
-def tls_context(ca: Path | None, cert: Path | None, key: Path | None) -> ssl.SSLContext:
-    """Verifies the certificate and the host name. With `ca`, it trusts nothing else."""
-    if key is not None and cert is None:
-        raise ValueError("A client certificate needs `cert` as well as `key`")
-    context = ssl.create_default_context(cafile=ca)
-    if cert is not None:
-        context.load_cert_chain(cert, key)
-    return context
+#: Its records name URLs and codes. A server's message could quote SQL or a value.
+_logger = logging.getLogger("stockadedb")
 
 
 class Cluster:
     """What the calls of one connection share: the nodes, the login, and the last mark."""
 
-    def __init__(self, urls: Sequence[str], token: str | None, context: ssl.SSLContext) -> None:
+    def __init__(self, urls: Sequence[str], credentials: Credentials) -> None:
         if not urls:
             raise ValueError("Give the URL of each node, or of a load balancer")
-        self._nodes = [Node(url, context) for url in urls]
-        self._headers = {"content-type": "application/json"}
-        if token is not None:
-            # A token that was read from a file ends with a newline.
-            if not re.fullmatch(r"[!-~]+", token.strip()):
-                raise ValueError("The token is empty, or has characters that no token has")
-            self._headers["authorization"] = f"Bearer {token.strip()}"
-        self._key_prefix, self._key_numbers = secrets.token_urlsafe(16), itertools.count()
+        self._nodes = [Node(url) for url in urls]
+        self._credentials = credentials
+        #: That of the last BEGIN. Only the user who has begun a transaction can continue it.
+        self._transaction_credential: Credential | None = None
+        self._key_prefix, self._key_numbers = secrets.token_urlsafe(12), itertools.count()
         self._target: tuple[Target, Stopwatch] | None = None
+        self._leader: Node | None = None
         self._mark: tuple[str, Stopwatch] | None = None
 
     def call(self, purpose: Purpose, pipeline: Json, timeout: float) -> Json:
         """Returns the body of a response with status 200, within `timeout` seconds.
 
+        The values in its rows are those of Python; see `decode`.
+
         Raises:
             OutcomeUnknownError: an attempt may have committed.
             sqlite3.Error: otherwise. The call has committed nothing.
+            Exception: what `Credentials.current` raises, before anything is sent.
         """
-        # Keys ascend, which is cheaper for the cluster. A forked process must not reuse them.
-        key = f"{self._key_prefix}.{os.getpid()}.{next(self._key_numbers):08x}"
-        return _Call(self, purpose, pipeline, {**self._headers, "idempotency-key": key}).run(
-            timeout
-        )
+        # Keys belong to a user, so a repeat with another credential could be applied again.
+        kept = self._transaction_credential if pipeline["baton"] is not None else None
+        credential = kept or self._credentials.current()
+        if purpose == "begin":
+            self._transaction_credential = credential
+        # Keys ascend, which is cheaper for the cluster. The random end keeps them unique in copies
+        # of this process, which have the same prefix and counter, and may have the same ID.
+        key = f"{self._key_prefix}.{next(self._key_numbers):08x}.{secrets.token_urlsafe(12)}"
+        return _Call(self, purpose, pipeline, key, credential, timeout).run()
 
-    def target(self, seconds_max: float, age_max: float = _TARGET_SECONDS_MAX) -> Target:
+    def target(
+        self, context: ssl.SSLContext, seconds_max: float, age_max: float = _TARGET_SECONDS_MAX
+    ) -> Target:
         """The node to send to. Any node serves any request, so a wrong choice costs only time."""
         if self._target is None or self._target[1].seconds >= age_max:
-            target = find_target(self._nodes, seconds_max)
+            target = find_target(self._nodes, context, seconds_max)
             # Staying with a follower matters, because a change of target abandons a late request.
             self._nodes.sort(key=lambda node: node is not target.node)
             self._target = target, Stopwatch()
+            if target.health == Health.LEADER:
+                self._note_leader(target.node)
         return self._target[0]
+
+    def _note_leader(self, leader: Node) -> None:
+        if self._leader not in (None, leader):
+            _logger.info("The leader is now %s", leader.url)
+        self._leader = leader
 
     def note_failure(self, failed: Node) -> None:
         """Makes the next search prefer the other nodes, unless this one is healthier."""
@@ -95,8 +111,8 @@ class Cluster:
         return self._mark[0] if self._mark and self._mark[1].seconds < _MARK_SECONDS_MAX else None
 
     def note_mark(self, reply: Reply) -> None:
-        if mark := reply.headers.get("stockade-mark"):
-            self._mark = mark, Stopwatch()
+        if mark := reply.headers.get(b"stockade-mark"):
+            self._mark = mark.decode("latin-1"), Stopwatch()
 
     def close(self) -> None:
         for node in self._nodes:
@@ -117,44 +133,73 @@ def _failure_from(result: Reply | Loss, url: str) -> _Failure:
     if isinstance(result, Loss):
         return _Failure("UNREACHABLE", result.reason, result.was_sent, is_temporary=True)
     if result.status == 404:
-        return _Failure("NOT_FOUND", f"{url} needs Stockade 1.6 or later on all its members")
+        return _Failure("NOT_FOUND", f"{url} needs Stockade 1.6 or later on every member")
     try:
         body = json.loads(result.body)
         return _Failure(body["code"], body["message"], body["applied"] != "no", body["retry"])
     except (ValueError, KeyError, TypeError):
         # A proxy may report a server's error after the server has run the request.
         message = f"{url} answered with status {result.status}, and not as a Stockade node does"
-        return _Failure("SERVER_ERROR", message, result.status >= 500, result.status >= 500)
+        is_temporary = result.status >= 500 or result.status == 408
+        return _Failure("SERVER_ERROR", message, is_temporary, is_temporary)
+
+
+def _response_from(reply: Reply, url: str) -> Json | Loss:
+    """Parses a reply with status 200."""
+    with contextlib.suppress(ValueError):
+        response = _DECODER.decode(reply.body.decode())
+        if isinstance(response, dict) and "results" in response:
+            return response
+    return Loss(f"{url}: the response was cut off, or is not that of a node", was_sent=True)
 
 
 class _Call:
     """All attempts at one pipeline."""
 
     def __init__(
-        self, cluster: Cluster, purpose: Purpose, pipeline: Json, headers: dict[str, str]
+        self,
+        cluster: Cluster,
+        purpose: Purpose,
+        pipeline: Json,
+        key: str,
+        credential: Credential,
+        timeout: float,
     ) -> None:
         self._cluster = cluster
         self._purpose = purpose
-        self._body = json.dumps(pipeline, ensure_ascii=False).encode()
+        self._body = _ENCODER.encode(pipeline).encode()
         self._has_baton = pipeline["baton"] is not None
-        self._headers = headers
-        self._age = Stopwatch()
-        self._timeout = 0.0
-
-    def run(self, timeout: float) -> Json:
+        self._context = credential.context
+        self._headers = {"content-type": "application/json", "idempotency-key": key}
+        if credential.token is not None:
+            self._headers["authorization"] = f"Bearer {credential.token}"
         self._timeout = timeout
+        self._age = Stopwatch()
+        self._attempt_count = 0
+
+    def run(self) -> Json:
         pause, since_failure = 0.025, None
+        last = _Failure("UNREACHABLE", "no node has answered")
         while True:
-            target = self._cluster.target(self._remaining)
+            target = self._cluster.target(self._context, self._remaining)
+            if self._remaining <= 0:
+                # A request that nothing waits for would only leave the outcome in doubt.
+                self._cluster.note_failure(target.node)
+                raise self._after_timeout(last)
             result = self._attempt(target)
             if not isinstance(result, _Failure):
                 return result
             self._cluster.note_failure(target.node)
             if not result.is_temporary:
                 raise self._after_refusal(result)
-            since_failure = since_failure or Stopwatch()
+            last, since_failure = result, since_failure or Stopwatch()
             if self._remaining <= pause or since_failure.seconds > _REPEAT_SECONDS_MAX:
-                raise self._after_timeout(result)
+                raise self._after_timeout(last)
+            _logger.info(
+                "Repeating a call (%s) after %.1f s: attempt %d at %s failed with %s",
+                *(self._purpose, self._age.seconds, self._attempt_count),
+                *(target.node.url, result.code),
+            )
             # Chance keeps the clients of a cluster from all returning at the same moment.
             time.sleep(pause * random.uniform(0.5, 1))
             pause = min(2 * pause, 0.5)
@@ -181,10 +226,10 @@ class _Call:
             self._purpose = "write"
             result = self._send(target.node)
         if isinstance(result, Reply) and result.status == 200:
-            try:
-                return dict(json.loads(result.body))
-            except ValueError:
-                result = Loss(f"{target.node.url}: the response was cut off", was_sent=True)
+            response = _response_from(result, target.node.url)
+            if not isinstance(response, Loss):
+                return response
+            result = response
         failure = _failure_from(result, target.node.url)
         # The cluster keeps nothing of a request that has neither a mark nor a baton.
         if failure.may_have_run and (self._has_baton or "stockade-mark" in self._headers):
@@ -202,14 +247,22 @@ class _Call:
             self._headers.pop("stockade-mark", None)
             if mark := self._cluster.recent_mark():
                 self._headers["stockade-mark"] = mark
-        exchange = Exchange(node, "/v3/repeatable", dict(self._headers), self._body)
+        # With its number, a BEGIN ends the transaction of an earlier attempt.
+        self._attempt_count += 1
+        self._headers["stockade-attempt"] = str(self._attempt_count)
+        # A write that still waits for the writer at the deadline then never runs, and says so.
+        timeout_ms = int(1000 * min(self._remaining, _TIMEOUT_SECONDS_MAX))
+        self._headers["stockade-timeout-ms"] = str(max(timeout_ms, 1))
+        exchange = Exchange(node, self._context, "/v3/repeatable", self._headers, self._body)
         try:
             while (result := exchange.wait(min(_LATE_SECONDS, self._remaining))) is None:
                 if self._remaining <= 0:
                     return exchange.abandon(f"no response in {self._timeout} s")
-                other = self._cluster.target(self._remaining, age_max=0)
-                is_replaced = other.node is not node and other.health <= Health.FOLLOWER
-                if is_replaced and exchange.wait(0) is None:
+                other = self._cluster.target(self._context, self._remaining, age_max=0)
+                # The response may have arrived during the search.
+                if (result := exchange.wait(_GRACE_SECONDS)) is not None:
+                    break
+                if other.node is not node and other.health <= Health.FOLLOWER:
                     return exchange.abandon("no response, and another node has taken over")
         except BaseException:
             exchange.abandon("interrupted")

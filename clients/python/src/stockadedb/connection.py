@@ -10,7 +10,8 @@ import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
-from .cluster import Cluster, Path, tls_context
+from .cluster import Cluster
+from .credentials import Credentials, Path
 from .cursor import Cursor
 from .session import Session
 from .statement import Parameters
@@ -25,7 +26,9 @@ class Connection:
     Args:
         urls: the `https://` URL of each node, or that of a load balancer. A string may have
             several, with commas between them. No other host is ever contacted.
-        token: from `stockade user token add`, or a JSON Web Token.
+        token: from `stockade user token add`, or a JSON Web Token. A function that returns one is
+            called for each transaction, and for each request outside a transaction.
+        token_file: a file that has the token. Like the next three, it is read again if it changes.
         ca: a file with the only CA certificates to trust. By default, those of the system.
         cert: the file of a client certificate.
         key: the file of its private key, unless `cert` has that too.
@@ -43,7 +46,8 @@ class Connection:
         self,
         urls: str | Sequence[str],
         *,
-        token: str | None = None,
+        token: str | Callable[[], str] | None = None,
+        token_file: Path | None = None,
         ca: Path | None = None,
         cert: Path | None = None,
         key: Path | None = None,
@@ -55,7 +59,8 @@ class Connection:
         if not timeout > 0:
             raise ValueError("The timeout must be a positive number of seconds")
         url_list = urls.replace(",", " ").split() if isinstance(urls, str) else urls
-        cluster = Cluster(url_list, token, tls_context(ca, cert, key))
+        credentials = Credentials(token=token, token_file=token_file, ca=ca, cert=cert, key=key)
+        cluster = Cluster(url_list, credentials)
         self.row_factory: Callable[[Any, tuple[Any, ...]], Any] | None = None
         #: None once the connection is closed.
         self._session: Session | None = Session(cluster, timeout, foreign_keys)

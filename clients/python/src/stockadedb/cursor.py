@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from .errors import RetryableError, error_from
 from .session import Session, is_control
-from .statement import Json, Parameters, Statement, decode, split_script
+from .statement import Json, Parameters, Statement, split_script
 
 if TYPE_CHECKING:
     from .connection import Connection
@@ -33,7 +33,7 @@ class Cursor:
         self.rowcount = -1
         self.lastrowid: int | None = None
         #: None once the cursor is closed.
-        self._rows: Iterator[list[Json]] | None = iter(())
+        self._rows: Iterator[list[Any]] | None = iter(())
 
     def execute(self, sql: str, parameters: Parameters = (), /) -> Cursor:
         """Runs one statement. INSERT, UPDATE, DELETE and REPLACE first begin a transaction."""
@@ -87,13 +87,16 @@ class Cursor:
         return list(itertools.islice(self, self.arraysize if size is None else size))
 
     def fetchall(self) -> list[Any]:
+        if self.row_factory is None:
+            # This saves several calls for each row of a large result.
+            return list(map(tuple, self._open_rows()))
         return list(self)
 
     def __iter__(self) -> Cursor:
         return self
 
     def __next__(self) -> Any:
-        row = tuple(map(decode, next(self._open_rows())))
+        row = tuple(next(self._open_rows()))
         # `sqlite3.Row` accepts only its own cursors.
         factory = Row if self.row_factory is sqlite3.Row else self.row_factory
         return row if factory is None else factory(self, row)
@@ -107,7 +110,7 @@ class Cursor:
     def setoutputsize(self, size: object, column: object = None, /) -> None:
         """Does nothing, as DB-API 2.0 allows."""
 
-    def _open_rows(self) -> Iterator[list[Json]]:
+    def _open_rows(self) -> Iterator[list[Any]]:
         self.connection._open_session()
         if self._rows is None:
             raise sqlite3.ProgrammingError("Cannot operate on a closed cursor.")

@@ -8,7 +8,7 @@ class RetryableError(sqlite3.OperationalError):
 
 
 class OutcomeUnknownError(sqlite3.OperationalError):
-    """The write may have been committed. Check before running it again."""
+    """The write may have been committed, or may still be. Running it again can apply it twice."""
 
 
 class ResultLostError(sqlite3.OperationalError):
@@ -37,8 +37,17 @@ def error_from(code: str, message: str) -> sqlite3.Error:
     return error
 
 
+def ends_transaction(error: sqlite3.Error) -> bool:
+    """Whether an error says that the server has given up the transaction in which it occurred."""
+    code = getattr(error, "sqlite_errorname", "")
+    return isinstance(error, RetryableError) or code == "TRANSACTION_TOO_LARGE"
+
+
 def outcome_unknown(reason: object) -> sqlite3.Error:
-    advice = "The write may or may not have been committed; check before running it again"
+    advice = (
+        "The write may have been committed, or may still be; "
+        "send it again only if a unique key or a condition prevents a second effect"
+    )
     return error_from("OUTCOME_UNKNOWN", f"{advice} ({reason})")
 
 

@@ -13,7 +13,7 @@ from .cluster import Cluster, Purpose
 from .errors import (
     OutcomeUnknownError,
     ResultLostError,
-    RetryableError,
+    ends_transaction,
     error_from,
     outcome_unknown,
     transaction_closed,
@@ -150,7 +150,9 @@ class Session:
         if self._transaction is None or self._transaction.failure or not self._transaction.baton:
             return True
         request = {"type": "describe", "sql": statement.text}
-        return "error" not in self._continue(self._transaction, "step", [request])[0]
+        [result] = self._continue(self._transaction, "step", [request])
+        _check_baton(self._transaction)
+        return "error" not in result
 
     def _run_in_transaction(self, transaction: _Transaction, steps: list[Json]) -> list[Json]:
         mode = {"type": "get_autocommit"}
@@ -165,15 +167,18 @@ class Session:
             is_open = "error" not in batch and _batch_of(batch)["step_results"][len(opening) - 1]
             transaction.baton = response["baton"] if is_open else None
         try:
-            return self._results_of(batch)[-len(steps) :]
-        except RetryableError as error:
-            transaction.failure = error
-            raise
-        finally:
-            # A statement such as INSERT OR ROLLBACK has ended the transaction.
-            has_ended = is_open and "error" not in state and state["response"]["is_autocommit"]
-            if has_ended and transaction.failure is None:
+            results = self._results_of(batch)[-len(steps) :]
+        except sqlite3.Error as error:
+            if ends_transaction(error):
+                transaction.failure = error
+            elif is_open and "error" not in state and state["response"]["is_autocommit"]:
+                # A statement such as INSERT OR ROLLBACK has ended the transaction.
                 self._end()
+            elif is_open:
+                _check_baton(transaction)
+            raise
+        _check_baton(transaction)
+        return results
 
     def _continue(
         self, transaction: _Transaction, purpose: Purpose, requests: list[Json]
@@ -190,7 +195,7 @@ class Session:
             if purpose == "commit":
                 _raise_error(response["results"][0].get("error"))
         except sqlite3.Error as error:
-            is_precise = isinstance(error, OutcomeUnknownError | RetryableError)
+            is_precise = isinstance(error, OutcomeUnknownError) or ends_transaction(error)
             transaction.failure = error if is_precise else transaction_closed(error)
             raise
         transaction.failure = None
@@ -248,6 +253,17 @@ class Session:
         self._run_in_transaction(transaction, [statement.bind()])
         # Both end all later savepoints, but ROLLBACK TO keeps the one that it names.
         del savepoints[position if verb == "RELEASE" else position + 1 :]
+
+
+def _check_baton(transaction: _Transaction) -> None:
+    """Fails a transaction that was open, if the last response has not continued its stream.
+
+    A node drops a stream when a proxy half-closes the connection. On a new stream, the rest of the
+    transaction would commit without its beginning.
+    """
+    if transaction.baton is None:
+        transaction.failure = transaction_closed("the server has dropped its stream")
+        raise transaction.failure
 
 
 def _execute(sql: str) -> Json:

@@ -124,16 +124,21 @@ def _encode(value: Any) -> Json:
         raise sqlite3.ProgrammingError(message) from None
 
 
-def decode(value: Json) -> int | float | str | bytes | None:
-    """Converts a `Value` of libSQL's protocol."""
-    match value["type"]:
-        case "integer":
-            return int(value["value"])
-        case "float":
-            return float(value["value"])
-        case "text":
-            return str(value["value"])
-        case "blob":
-            # The server omits the padding, and Python ignores an excess of it.
-            return base64.b64decode(value["base64"] + "==")
-    return None
+def decode(value: Json) -> Any:
+    """Converts a `Value` of libSQL's protocol, and returns any other object as it is.
+
+    The JSON parser calls it for each object, so that a large result never exists as dictionaries.
+    """
+    kind = value.get("type")
+    if kind == "integer":
+        return int(value["value"])
+    if kind == "text":
+        return value["value"]
+    if kind == "float":
+        return float(value["value"])
+    if kind == "null":
+        return None
+    if kind == "blob":
+        # The server omits the padding, and Python ignores an excess of it.
+        return base64.b64decode(value["base64"] + "==")
+    return value

@@ -1,0 +1,127 @@
+"""The token and the TLS context of a connection, which may change while the application runs."""
+
+import logging
+import os
+import pathlib
+import re
+import ssl
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from .process import Stopwatch, process_identity
+
+Path = str | os.PathLike[str]
+
+#: Files that could not be loaded are tried again this often, even if they have not changed.
+_RELOAD_SECONDS = 10
+
+_logger = logging.getLogger("stockadedb")
+
+
+@dataclass(frozen=True)
+class Credential:
+    """What identifies the user of a request."""
+
+    #: It has the CAs to trust, and the client certificate if there is one.
+    context: ssl.SSLContext
+    token: str | None = field(repr=False)
+
+
+class Credentials:
+    """Follows a token function, and the files. See `Connection` for the arguments and errors.
+
+    A renewal is seldom atomic: a file may be empty for a moment, or a key may not match its
+    certificate yet. So while the files are unusable, their last usable content stays in use.
+    """
+
+    def __init__(
+        self,
+        *,
+        token: str | Callable[[], str] | None,
+        token_file: Path | None,
+        ca: Path | None,
+        cert: Path | None,
+        key: Path | None,
+    ) -> None:
+        if token is not None and token_file is not None:
+            raise ValueError("Give either `token` or `token_file`, and not both")
+        if key is not None and cert is None:
+            raise ValueError("A client certificate needs `cert` as well as `key`")
+        self._token_function = token if callable(token) else None
+        self._token = None if token is None or callable(token) else _token_from(token)
+        self._token_file = _absolute("token_file", token_file)
+        self._tls_files = _absolute("ca", ca), _absolute("cert", cert), _absolute("key", key)
+        if self._token_file is not None:
+            self._token = _read_token(self._token_file)
+        self._version = self._tls_version()
+        self._context = _tls_context(*self._tls_files)
+        self._since_failure: Stopwatch | None = None
+
+    def current(self) -> Credential:
+        """Raises what the token function does, and ValueError if that returns no token."""
+        if self._token_function is not None:
+            self._token = _token_from(self._token_function())
+        elif self._token_file is not None:
+            try:
+                self._token = _read_token(self._token_file)
+            except (OSError, ValueError) as error:
+                _logger.info("Keeping the last token, because its file is unusable: %s", error)
+        self._renew_context()
+        return Credential(self._context, self._token)
+
+    def _renew_context(self) -> None:
+        version = self._tls_version()
+        is_due = self._since_failure is not None and self._since_failure.seconds > _RELOAD_SECONDS
+        if version == self._version and not is_due:
+            return
+        self._version = version
+        try:
+            self._context, self._since_failure = _tls_context(*self._tls_files), None
+        except OSError as error:
+            self._since_failure = Stopwatch()
+            _logger.info("Keeping the last certificates, because a file is unusable: %s", error)
+
+    def _tls_version(self) -> object:
+        """Changes with any of the files, and with a fork.
+
+        gevent replaces `ssl.SSLContext` in a forked worker. The sockets of an older context would
+        block all of that worker's requests, or fail.
+        """
+        return process_identity(), [_version_of(path) for path in self._tls_files if path]
+
+
+def _absolute(argument: str, path: Path | None) -> str | None:
+    """The file is read again later, when the working directory may be another."""
+    if path == "":
+        # This is often a variable that is not set. For `ca`, Python would trust the system's CAs.
+        raise ValueError(f"`{argument}` is empty; give the name of a file, or omit the argument")
+    return None if path is None else str(pathlib.Path(path).absolute())
+
+
+def _version_of(path: str) -> tuple[int, ...] | None:
+    try:
+        status = os.stat(path)
+    except OSError:
+        return None
+    return status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
+
+
+def _read_token(path: str) -> str:
+    # An error of decoding would carry the token.
+    with open(path, encoding="ascii", errors="replace") as file:
+        return _token_from(file.read())
+
+
+def _token_from(text: object) -> str:
+    """A token that was read from a file ends with a newline."""
+    if not isinstance(text, str) or not re.fullmatch(r"[!-~]+", text.strip()):
+        raise ValueError("The token is empty or no string, or has characters that no token has")
+    return text.strip()
+
+
+def _tls_context(ca: str | None, cert: str | None, key: str | None) -> ssl.SSLContext:
+    """Verifies the certificate and the host name. With `ca`, it trusts nothing else."""
+    context = ssl.create_default_context(cafile=ca)
+    if cert is not None:
+        context.load_cert_chain(cert, key)
+    return context

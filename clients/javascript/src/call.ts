@@ -16,7 +16,7 @@ import {
   transactionClosed,
 } from './failure.ts';
 import { isReady, type Target } from './leader-finder.ts';
-import type { Pipeline } from './pipeline.ts';
+import { type Pipeline, type Results, resultsFrom } from './pipeline.ts';
 import type { Session } from './session.ts';
 import { Stopwatch, within } from './time.ts';
 
@@ -29,9 +29,6 @@ const lateMs = 1000;
 /** For TCP and TLS together. */
 const connectMsMax = 10_000;
 
-/** The batons of `/v3/repeatable` begin with this. A transaction stays on its first route. */
-const keyedBatonPrefix = 'r~';
-
 /**
  * - `none`: no attempt has had an effect
  * - `transaction`: one may have run in the open transaction, but cannot have committed
@@ -39,10 +36,10 @@ const keyedBatonPrefix = 'r~';
  */
 type Doubt = 'none' | 'transaction' | 'data';
 
-/** The body of a response with status 200, or the error for the application. */
-export type Outcome = Buffer | CallError;
+export type Outcome = Results | CallError;
 
 const noTurn: CallError = { code: 'UNREACHABLE', message: 'it waited for other calls or a leader' };
+const dropped: CallError = { code: 'TRANSACTION_CLOSED', message: 'the node has dropped it' };
 
 export class Call {
   readonly #session: Session;
@@ -50,10 +47,11 @@ export class Call {
   readonly #timeoutMs: number;
   readonly #age = new Stopwatch();
   readonly #key: string;
-  /** The cluster runs no write without a mark, so a call without one is never in doubt. */
+  /** The cluster runs no write without a mark, unless it is part of a transaction. */
   #needsMark: boolean;
   #mark: string | undefined;
   #doubt: Doubt = 'none';
+  #attemptCount = 0;
 
   /** The deadline is `timeoutMs` from now. */
   constructor(session: Session, pipeline: Pipeline, timeoutMs: number) {
@@ -61,7 +59,7 @@ export class Call {
     this.#pipeline = pipeline;
     this.#timeoutMs = timeoutMs;
     this.#key = session.nextKey();
-    this.#needsMark = pipeline.purpose === 'write' || pipeline.purpose === 'commit';
+    this.#needsMark = pipeline.purpose === 'write';
   }
 
   /** Ends by the deadline, and never rejects. */
@@ -72,7 +70,7 @@ export class Call {
     let sinceFailure: Stopwatch | undefined;
     for (let pauseMs = pauseMsMin; target !== undefined; pauseMs *= 2) {
       const result = await this.#attempt(target);
-      if (Buffer.isBuffer(result)) return result;
+      if ('results' in result) return this.#afterResults(result);
       if (!result.isTemporary) return this.#afterRefusal(result);
       last = result;
       sinceFailure ??= new Stopwatch();
@@ -96,30 +94,31 @@ export class Call {
     return this.#remainingMs > 0 ? target : undefined;
   }
 
-  async #attempt({ endpoint, state, reason }: Target): Promise<Buffer | Failure> {
+  async #attempt({ endpoint, state, reason }: Target): Promise<Results | Failure> {
     if (state === 'untrusted') return tlsFailed(reason);
-    const { baton } = this.#pipeline;
-    if (baton?.startsWith(keyedBatonPrefix) === false) return this.#sendWithoutKey(endpoint);
-    let result = await this.#sendWithKey(endpoint);
+    let result = await this.#send(endpoint);
     if (hasStatus(result, 428)) {
       // The reply has brought a mark.
       this.#needsMark = true;
-      result = await this.#sendWithKey(endpoint);
+      result = await this.#send(endpoint);
     }
-    if (hasStatus(result, 200)) return result.body;
+    const results = hasStatus(result, 200) ? resultsFrom(result.body) : undefined;
+    if (results !== undefined) return results;
     const failure = failureFrom(result, endpoint.url);
-    if (hasStatus(result, 404)) return this.#withoutKeysAt(endpoint, failure);
-    if (failure.mayHaveRun) this.#doubt = this.#doubtAfterKeyedAttempt();
+    if (failure.mayHaveRun) this.#doubt = this.#doubtAfterAttempt();
     return failure;
   }
 
-  async #sendWithKey(endpoint: Endpoint): Promise<Reply | Loss> {
+  async #send(endpoint: Endpoint): Promise<Reply | Loss> {
     const isRepeat = this.#doubt !== 'none';
     // A repeat needs a mark from before the attempt that it repeats.
     if (!isRepeat && this.#needsMark) this.#mark = this.#session.recentMark;
+    this.#attemptCount += 1;
     const headers: Record<string, string> = {
       ...this.#session.headers,
       'idempotency-key': this.#key,
+      'stockade-attempt': String(this.#attemptCount),
+      'stockade-timeout-ms': String(Math.max(1, Math.floor(this.#remainingMs))),
     };
     if (this.#mark !== undefined) headers['stockade-mark'] = this.#mark;
     if (isRepeat) headers['stockade-repeat'] = '1';
@@ -129,33 +128,11 @@ export class Call {
     return result;
   }
 
-  /** That route commits a transaction only with `close`, and other writes only with a mark. */
-  #doubtAfterKeyedAttempt(): Doubt {
+  /** The route commits a transaction only with `close`, and other writes only with a mark. */
+  #doubtAfterAttempt(): Doubt {
     const { baton, purpose } = this.#pipeline;
     if (baton !== undefined) return purpose === 'commit' ? 'data' : 'transaction';
     return this.#mark === undefined ? 'none' : 'data';
-  }
-
-  /** Goes on after a node has said that it, or its leader, runs 1.5. That release has no keys. */
-  async #withoutKeysAt(endpoint: Endpoint, notFound: Failure): Promise<Buffer | Failure> {
-    // Only a later release can tell what became of the earlier attempt, and one may soon lead.
-    if (this.#doubt === 'data') return { ...notFound, isTemporary: true };
-    if (this.#pipeline.baton === undefined) return this.#sendWithoutKey(endpoint);
-    return { ...notFound, ...transactionClosed(notFound) };
-  }
-
-  /** Nothing stops a second application here, so what may have changed data is never repeated. */
-  async #sendWithoutKey(endpoint: Endpoint): Promise<Buffer | Failure> {
-    const { body, purpose } = this.#pipeline;
-    const { headers } = this.#session;
-    const result = await this.#exchange(endpoint, { path: '/v2/pipeline', headers, body });
-    if (hasStatus(result, 200)) return result.body;
-    const failure = failureFrom(result, endpoint.url);
-    const isHarmless = purpose === 'read' || purpose === 'rollback' || purpose === 'close';
-    if (isHarmless || !failure.mayHaveRun) return failure;
-    this.#doubt = 'data';
-    this.#session.finder.noteFailure(endpoint);
-    return { ...failure, isTemporary: false };
   }
 
   /**
@@ -176,6 +153,14 @@ export class Call {
       if (first !== undefined && 'state' in first && isReady(first) && first.endpoint !== endpoint)
         return exchange.abandon('no response, and another node has taken over');
     }
+  }
+
+  /** Without a baton, `@libsql/client` would run the rest of a transaction on a new stream. */
+  #afterResults(results: Results): Outcome {
+    const { purpose } = this.#pipeline;
+    const isDropped = (purpose === 'begin' || purpose === 'step') && !results.baton;
+    if (!isDropped) return results;
+    return this.#mark === undefined ? transactionClosed(dropped) : outcomeUnknown(dropped);
   }
 
   #afterRefusal(refusal: Failure): CallError {

@@ -3,12 +3,12 @@
 
 import { Call, type Outcome } from './call.ts';
 import { type ConnectionOptions as Options, settingsFrom } from './options.ts';
-import { pipelineFrom } from './pipeline.ts';
+import { pipelineFrom, rolledBack } from './pipeline.ts';
 import { Session } from './session.ts';
 import { Slots } from './slots.ts';
 
-/** Nothing waits for a lone `close`, so it must not keep a process running for long. */
-const closeMsMax = 2000;
+/** If a rollback takes longer, the leader ends the transaction by itself. */
+const rollbackMsMax = 5000;
 
 /** The options of {@link connection}. */
 export type ConnectionOptions = Options;
@@ -30,9 +30,10 @@ export interface Connection {
  * a LibsqlError. Besides SQLite's codes, it may have:
  *
  * - `TRANSACTION_CLOSED`, `TRANSACTION_TIMEOUT`: nothing of it was committed. Run it again.
- * - `UNREACHABLE`, `TLS_FAILED`: the call has changed nothing.
+ * - `SQLITE_BUSY`, `UNREACHABLE`, `TLS_FAILED`: the call has changed nothing.
  * - `RESULT_LOST`: the write was applied, but its result was too long to keep for a repeat.
- * - `OUTCOME_UNKNOWN`: the write may have been committed. Check before sending it again.
+ * - `OUTCOME_UNKNOWN`: the write may have been committed, or may still be. Send it again only if
+ *   a unique key or a condition prevents a second effect.
  *
  * @example
  * const urls = ['https://db1:4001', 'https://db2:4001', 'https://db3:4001'];
@@ -46,10 +47,15 @@ export const connection = (options: ConnectionOptions): Connection => {
   const session = new Session(settings);
   const slots = new Slots(concurrency);
 
-  const send = (body: string): Promise<Outcome> => {
+  const send = async (body: string): Promise<Outcome> => {
     const pipeline = pipelineFrom(body);
     const { purpose } = pipeline;
-    const call = new Call(session, pipeline, purpose === 'close' ? closeMsMax : timeoutMs);
+    if (purpose === 'rollback' || purpose === 'close') {
+      const outcome = await new Call(session, pipeline, Math.min(timeoutMs, rollbackMsMax)).run();
+      // Nothing can commit the transaction now, and an error would hide why it was rolled back.
+      return purpose === 'rollback' && !('results' in outcome) ? rolledBack : outcome;
+    }
+    const call = new Call(session, pipeline, timeoutMs);
     // A transaction takes no slot, because all of them may be held by writes that wait for it.
     // The wait for a slot needs no timer: the calls ahead of this one have earlier deadlines.
     return purpose === 'read' || purpose === 'write' ? slots.run(() => call.run()) : call.run();
@@ -64,10 +70,11 @@ export const connection = (options: ConnectionOptions): Connection => {
   return { url: urls[0].origin, fetch, concurrency: Number.MAX_SAFE_INTEGER };
 };
 
-/** The client makes a LibsqlError of a response with exactly this type, and any error status. */
 const responseOf = (outcome: Outcome): Response => {
-  const headers = { 'content-type': 'application/json' };
-  if (Buffer.isBuffer(outcome)) return new Response(outcome, { headers });
+  // The client calls only `json`, which spares it from parsing the results again.
+  if ('results' in outcome) return Object.assign(new Response(), { json: async () => outcome });
   const { code, message } = outcome;
+  // The client makes a LibsqlError of a response with exactly this type, and any error status.
+  const headers = { 'content-type': 'application/json' };
   return new Response(JSON.stringify({ code, message }), { headers, status: 500 });
 };

@@ -13,6 +13,8 @@ import { Stopwatch } from './time.ts';
 const idleMsMax = 4000;
 /** TCP probes a connection that has been silent for this long, to notice that a host is gone. */
 const keepAliveMs = 5000;
+/** A node answers a GET of this client with a few lines. */
+const probeBytesMax = 65_536;
 
 /** A POST if it has a body, and otherwise a GET. */
 export interface HttpRequest {
@@ -101,7 +103,12 @@ export class Exchange {
       outgoing.once('response', (response) => {
         const { statusCode: status = 0, headers } = response;
         const chunks: Buffer[] = [];
-        response.on('data', (chunk: Buffer) => chunks.push(chunk));
+        let bytesLeft = body === undefined ? probeBytesMax : Infinity;
+        response.on('data', (chunk: Buffer) => {
+          bytesLeft -= chunk.length;
+          if (bytesLeft >= 0) chunks.push(chunk);
+          else outgoing.destroy(new Error('the response is too long'));
+        });
         response.on('error', lose);
         response.once('end', () =>
           resolve({ kind: 'reply', status, headers, body: Buffer.concat(chunks) }),

@@ -17,47 +17,43 @@ export interface Failure extends CallError {
   readonly isTemporary: boolean;
 }
 
-/** A node's error. Only `/v3/repeatable` always has `applied` and `retry`. */
+/** How `/v3/repeatable` refuses a request as a whole. */
 interface ErrorBody {
   readonly code: string;
-  readonly error: string;
-  readonly message?: string;
-  readonly applied?: string;
-  readonly retry?: boolean;
+  readonly message: string;
+  readonly applied: string;
+  readonly retry: boolean;
 }
 
-/** Interprets a loss, or a reply whose status is not 200. */
+/** Interprets a loss, or a reply that has no results. */
 export const failureFrom = (result: Reply | Loss, { origin }: URL): Failure => {
   if (result.kind === 'loss') {
     const { reason: message, wasSent: mayHaveRun } = result;
     return { code: 'UNREACHABLE', message, mayHaveRun, isTemporary: true };
   }
   const { status } = result;
-  const isTemporary = status >= 500 || status === 408;
-  const body = errorBodyFrom(result.body);
-  if (body === undefined) {
-    // A proxy may report a server's error after the server has run the request.
-    const message = `${origin} answered with status ${status}, and not as a Stockade node does`;
-    return { code: 'SERVER_ERROR', message, mayHaveRun: status >= 500, isTemporary };
+  if (status === 404) {
+    const message = `${origin} must be a cluster that runs Stockade 1.6 or later on all its members`;
+    return { code: 'NOT_FOUND', message, mayHaveRun: false, isTemporary: false };
   }
-  const { code, error, message = error, applied, retry = isTemporary } = body;
-  const mayHaveRun = applied === undefined ? status >= 500 && status !== 503 : applied !== 'no';
-  return { code: codeOf(status, code), message, mayHaveRun, isTemporary: retry };
+  const body = errorBodyFrom(result.body);
+  if (body !== undefined) {
+    const { code, message, applied, retry } = body;
+    return { code, message, mayHaveRun: applied !== 'no', isTemporary: retry };
+  }
+  // A proxy may give up, or cut the results short, after the server has run the request.
+  const isLoss = status < 300 || status === 408 || status >= 500;
+  const message = `${origin} answered with status ${status}, and not as a Stockade node does`;
+  return { code: 'SERVER_ERROR', message, mayHaveRun: isLoss, isTemporary: isLoss };
 };
 
 const errorBodyFrom = (bytes: Buffer): ErrorBody | undefined => {
   try {
     const body = JSON.parse(bytes.toString()) as ErrorBody;
-    return typeof body.code === 'string' && typeof body.error === 'string' ? body : undefined;
+    return typeof body.applied === 'string' && typeof body.retry === 'boolean' ? body : undefined;
   } catch {
     return undefined;
   }
-};
-
-/** Gives the errors of a node of 1.5 the codes that later releases use. */
-const codeOf = (status: number, code: string): string => {
-  if (status === 401) return 'UNAUTHORIZED';
-  return code === 'STREAM_EXPIRED' ? 'TRANSACTION_CLOSED' : code.toUpperCase();
 };
 
 /** No URL leads to a server that this client can trust. */
@@ -70,7 +66,7 @@ export const tlsFailed = (reason = ''): Failure => ({
 
 export const outcomeUnknown = ({ message }: CallError): CallError => ({
   code: 'OUTCOME_UNKNOWN',
-  message: `The write may or may not have been committed; check before sending it again (${message})`,
+  message: `The write may have been committed, or may still be; send it again only if a unique key or a condition prevents a second effect (${message})`,
 });
 
 export const transactionClosed = ({ message }: CallError): CallError => ({
@@ -79,7 +75,7 @@ export const transactionClosed = ({ message }: CallError): CallError => ({
 });
 
 /** The call is out of time, and none of its attempts has changed anything. */
-export const notApplied = ({ code, message }: CallError): CallError => ({
-  code,
+export const notApplied = ({ message }: CallError): CallError => ({
+  code: 'UNREACHABLE',
   message: `No node served the call in time, and nothing was changed (${message})`,
 });

@@ -16,6 +16,13 @@ export interface Pipeline {
   readonly purpose: Purpose;
 }
 
+/** The parsed body of a response with status 200. */
+export interface Results {
+  readonly results: readonly unknown[];
+  /** Null if the stream has ended. */
+  readonly baton: string | null;
+}
+
 interface StreamRequest {
   readonly type: string;
   readonly stmt?: { readonly sql?: string };
@@ -35,4 +42,26 @@ const purposeOf = (requests: readonly StreamRequest[], hasBaton: boolean): Purpo
   const onlySql = requests.length === 2 ? (requests[0]?.stmt?.sql ?? '') : '';
   if (hasBaton) return onlySql === 'ROLLBACK' ? 'rollback' : 'commit';
   return /^\s*SELECT\b/i.test(onlySql) ? 'read' : 'write';
+};
+
+/** Undefined if the body is cut off, or is not from a node. */
+export const resultsFrom = (body: Buffer): Results | undefined => {
+  try {
+    const parsed = JSON.parse(body.toString()) as Results;
+    return Array.isArray(parsed.results) ? parsed : undefined;
+  } catch {
+    return undefined;
+  }
+};
+
+/** What a node answers to a pipeline with the purpose `rollback`. */
+export const rolledBack: Results = {
+  results: [
+    {
+      type: 'ok',
+      response: { type: 'execute', result: { cols: [], rows: [], affected_row_count: 0 } },
+    },
+    { type: 'ok', response: { type: 'close' } },
+  ],
+  baton: null,
 };

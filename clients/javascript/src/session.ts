@@ -14,7 +14,7 @@ export class Session {
   readonly finder: LeaderFinder;
   /** The headers of every pipeline. */
   readonly headers: Readonly<Record<string, string>>;
-  readonly #keyPrefix = randomBytes(16).toString('base64url');
+  readonly #keyPrefix = randomBytes(6).toString('base64url');
   #keyCount = 0;
   #mark: { readonly text: string; readonly age: Stopwatch } | undefined;
 
@@ -24,10 +24,14 @@ export class Session {
     this.headers = { 'content-type': 'application/json', ...login };
   }
 
-  /** Keys ascend, because the cluster's index of them is much cheaper to extend at one place. */
+  /**
+   * Keys ascend, because the cluster's index of them is much cheaper to extend at one place. The
+   * end is drawn for each key, because copies of a process, as from a snapshot, share the rest.
+   */
   nextKey(): string {
     this.#keyCount += 1;
-    return `${this.#keyPrefix}.${this.#keyCount.toString(36).padStart(8, '0')}`;
+    const count = this.#keyCount.toString(36).padStart(8, '0');
+    return `${this.#keyPrefix}.${count}.${randomBytes(12).toString('base64url')}`;
   }
 
   /** A place in the cluster's log that precedes whatever is sent from now on, if one is known. */

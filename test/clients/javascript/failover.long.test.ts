@@ -139,6 +139,26 @@ test('only open transactions fail, and each write happens once', needsProxy, asy
   assert.deepEqual(unexpectedOf(traffic.calls), []);
 });
 
+test('the same holds in the previous release, and in an upgrade', needsRelease, async (t) => {
+  const scene = await startScene(t, programOfCommit(previousRelease));
+  const { cluster, traffic } = scene;
+  const loseResponses = async (): Promise<void> => {
+    await cutResponses(scene);
+    await waitForProgress(traffic);
+  };
+  await loseResponses();
+  // An old node leads new ones, and then a new node leads an old one.
+  for (const at of allNodes) {
+    await stopNode(cluster, at, 'SIGTERM');
+    await runNodes(cluster, [at]);
+    await cluster.transferTo(1);
+    await loseResponses();
+  }
+  await assertTruthful(scene);
+  t.diagnostic(traffic.describe());
+  assert.deepEqual(unexpectedOf(traffic.calls), []);
+});
+
 test('at the full rate of writes, each gets its 600 bytes through a failover', async (t) => {
   const cluster = await prepareNodes(t);
   await runNodes(cluster, allNodes);
@@ -171,29 +191,4 @@ test('at the full rate of writes, each gets its 600 bytes through a failover', a
     await cluster.query((leader + 1) % 3, 'SELECT * FROM t ORDER BY id', 'strong'),
     results.toSorted(([one], [other]) => Number(one) - Number(other)),
   );
-});
-
-test('in a rolling upgrade nothing is doubled or misreported', needsRelease, async (t) => {
-  const scene = await startScene(t, programOfCommit(previousRelease));
-  const { cluster, traffic } = scene;
-  const loseResponses = async (): Promise<void> => {
-    await cutResponses(scene);
-    await waitForProgress(traffic);
-  };
-  await loseResponses();
-  // The first two lead once they are new, and then hand over to an old node, which stops as leader.
-  for (const at of allNodes) {
-    await stopNode(cluster, at, 'SIGTERM');
-    await runNodes(cluster, [at]);
-    for (const leader of at < 2 ? [at, at + 1] : []) {
-      await cluster.transferTo(leader);
-      await loseResponses();
-    }
-  }
-  await waitForProgress(traffic);
-  t.diagnostic(`during the upgrade: ${traffic.describe()}`);
-  const { length } = traffic.calls;
-  await loseResponses();
-  await assertTruthful(scene);
-  assert.deepEqual(unexpectedOf(traffic.calls.slice(length)), []);
 });

@@ -153,7 +153,8 @@ const openLog = (
   );
 };
 
-const openCore = async (options: ConsensusOptions, log: DurableLog): Promise<Consensus> => {
+/** {@link openConsensus} with a log that is open already, such as the simulator's. */
+export const openCore = async (options: ConsensusOptions, log: DurableLog): Promise<Consensus> => {
   const { config, identity, logEvents, effects } = options;
   recordLogExists(config.node.data, identity, effects);
   const database = await options.database(log.recovered);

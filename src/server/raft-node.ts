@@ -10,26 +10,22 @@ import { whenWritable } from '#base/io/file-streams.ts';
 import { Alarms } from '#base/telemetry/alarms.ts';
 import type { Logger } from '#base/telemetry/logger.ts';
 import { ProcessMetrics } from '#base/telemetry/process-metrics.ts';
-import { AddressRefresh } from '#cluster/bootstrap/address-refresh.ts';
+import {
+  exchangeOverTls,
+  respondToIntroduction,
+} from '#cluster/bootstrap/introduction-exchange.ts';
 import { Webhook } from '#cluster/cdc/webhook.ts';
 import { ConsistencyChecker } from '#cluster/consistency/consistency-checker.ts';
 import { tickMs as checkerTickMs } from '#cluster/consistency/limits.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
-import { Leadership } from '#cluster/leadership/leadership.ts';
 import { rankingTickMs } from '#cluster/leadership/limits.ts';
-import { RankWatch } from '#cluster/leadership/rank-watch.ts';
 import { FormatSwitch } from '#cluster/membership/format-switch.ts';
-import { Members } from '#cluster/membership/members.ts';
-import { MembershipChanges } from '#cluster/membership/membership-changes.ts';
-import { MembershipMaintenance } from '#cluster/membership/membership-maintenance.ts';
-import { RecordChanges } from '#cluster/membership/record-changes.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import { Peers } from '#cluster/peers/peers.ts';
 import { recoverInstallation, SnapshotReceiver } from '#cluster/snapshot/snapshot-receiver.ts';
 import { SnapshotSender } from '#cluster/snapshot/snapshot-sender.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { type DirectoryIdentity, seedsFileName } from '#config/data-directory/identity-file.ts';
-import { lastNeutralizedIndex, readMemberList } from '#config/data-directory/node-files.ts';
+import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
+import { lastNeutralizedIndex } from '#config/data-directory/node-files.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
 import type { OpenWriter } from '#db/workers/writer/writer-main.ts';
 import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
@@ -39,20 +35,24 @@ import { type LogEvents, openConsensus } from '#replication/consensus.ts';
 import { LeaderContact } from '#replication/leader-contact.ts';
 import { LeaderTasks } from '#replication/leader-tasks.ts';
 import { LogCompactor } from '#replication/log-compactor.ts';
-import { RaftClock } from '#replication/raft-clock.ts';
-import { RaftDriver } from '#replication/raft-driver.ts';
 import { RaftMetrics } from '#replication/raft-metrics.ts';
 import { ReadRounds } from '#replication/read-rounds.ts';
 import { keepClockSaved } from '#replication/saved-clock.ts';
 import { LeaderTransactions } from '#replication/transactions/transactions.ts';
+import { PeerTransport } from '#replication/transport/peer-transport.ts';
 import { WritePath } from '#replication/write-path.ts';
 import { WriterActivity } from '#replication/writer-activity.ts';
 import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import { ApiHealth } from '#server/api/api-health.ts';
-import { DiskMonitor } from '#server/disk/disk-monitor.ts';
 import { levelOf, Quota } from '#server/disk/disk-space.ts';
 import { Rebuild } from '#server/recovery/rebuild.ts';
 import { VoterProfiles } from '#server/voters/voter-profiles.ts';
+import {
+  type ClusterControl,
+  createClusterControl,
+  startClusterControl,
+} from './cluster-control.ts';
+import { connectRaft } from './connect-raft.ts';
 import { Maintenance } from './maintenance.ts';
 import { NodeState } from './node-state.ts';
 import { type OutsideFiles, reportStalledFiles } from './outside-files.ts';
@@ -81,7 +81,6 @@ export type RaftNode = Awaited<ReturnType<typeof openRaftNode>>;
 /** Half of the default interval of heartbeats, so that each refreshes the view of an idle node. */
 const viewRefreshMsMax = 50;
 const storeFilePollMs = 5000;
-const peersIntervalMs = 60_000;
 
 /** @throws CodedError if the log or the peer port cannot be opened; all is closed again then */
 export const openRaftNode = async (options: RaftNodeOptions) => {
@@ -120,31 +119,23 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   await supervisor.removeLeftovers(true);
 
   // The peers, and the driver that connects Raft to them and to the log.
-  const members = new Members(self, consensus.records, () => raft.softState.term);
-  members.seed(readMemberList(directory, seedsFileName, files) ?? [], identity.store);
-  const engine = await supervisor.engine();
-  const peers = new Peers({
-    config,
-    identity,
-    material,
-    engine,
-    appliedIndex: (): number => feed.appliedIndex,
-    applyingMs: (): number => feed.stalledMs,
-    raft,
-    members,
-    alarms,
-    effects,
-    log,
-  });
+  const base = { config, identity, material, alarms, effects, log };
+  const applyingMs = (): number => feed.stalledMs;
+  const connected = connectRaft(
+    {
+      ...base,
+      consensus,
+      logEvents,
+      engine: await supervisor.engine(),
+      appliedIndex: (): number => feed.appliedIndex,
+      applyingMs,
+      createTransport: (transportOptions) => new PeerTransport(transportOptions),
+      onFatal,
+    },
+    opened,
+  );
+  const { members, peers, driver } = connected;
   const { transport, calls, gate } = peers;
-  opened.defer(() => transport.close());
-  const driver = new RaftDriver({ raft, log: raftLog, logEvents, transport }).on('error', onFatal);
-  opened.defer(() => driver.stop());
-  // First, so that a configuration is stored before the writer or a client learns of it.
-  driver.on('append', (entries) => configurations.appended(entries));
-  driver.on('commit', (index) => configurations.committedTo(index));
-  peers.on('messages', (messages) => driver.step(messages));
-  driver.on('role', ({ role, term, leader }) => log.info({ role, term, leader }, 'role'));
   const raftMetrics = new RaftMetrics(driver, logEvents, clock);
 
   // Writes and reads.
@@ -177,67 +168,33 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     throw new CodedError('not_leader', 'the contacted node is not the leader');
   });
 
-  // Who leads. The components that report faults follow below.
-  const rankWatch: RankWatch = new RankWatch({
-    self: nodeId(self),
-    raft,
-    faults: () => state.faults,
-    mayLead: (name) => checker.mayLead(name),
-    canAppend: () => disk.canAppend,
-    applyingMs: () => feed.stalledMs,
-    transport,
-    electionMs,
-    wallMs: () => clock.wallMs(),
-    alarms,
-  });
+  // Who leads, who is a member, and the disk. The components that report faults follow below.
+  const usedBytes = () => supervisor.current?.calls.usedBytes();
+  const control: ClusterControl = createClusterControl(
+    {
+      ...base,
+      ...connected,
+      bootstrap,
+      tasks,
+      sequencer,
+      discovery,
+      exchange: exchangeOverTls({ cluster: identity.cluster, material }),
+      faults: () => state.faults,
+      mayLead: (name) => checker.mayLead(name),
+      applyingMs,
+      isDatabaseSlow: () => writer.hasSlowDisk,
+      quota: new Quota({ bytesMax: config.db.quotaBytes, usedBytes, alarms }),
+      reusableBytes: () => supervisor.current?.calls.reusableBytes(),
+      whenWritable: (done) => whenWritable(directory, done),
+    },
+    opened,
+  );
+  const { rankWatch, leadership, records, membership, addresses, disk } = control;
   const { ranking, followers } = rankWatch;
-  driver.addAnnotator((message) => rankWatch.annotate(message));
-  driver.on('received', (messages) => rankWatch.receive(messages));
-  logEvents.on('synced', (microseconds) => rankWatch.disk.recordSync(microseconds / 1000));
   feed.on('applied', (_batch, entries) => ranking.recordApplied(entries));
-  const leadership = new Leadership({
-    self,
-    raft,
-    ranking,
-    driver,
-    sequencer,
-    transport,
-    calls,
-    electionMs,
-    catchUpMs: config.raft.catchUpMs,
-    blockMs: config.db.transactionBlockMs,
-    clock,
-    log,
-  });
-
-  // Membership.
-  const records = new RecordChanges({ raft, driver, members, clock });
-  opened.defer(() => records.close());
-  const membership = new MembershipChanges({
-    self,
-    raft,
-    members,
-    records,
-    leadership,
-    transport,
-    calls,
-    followers,
-    material,
-    clock,
-    log,
-  });
-  new MembershipMaintenance({
-    self,
-    config,
-    raft,
-    members,
-    records,
-    membership,
-    peers,
-    tasks,
-    clock,
-    log,
-  });
+  peers.on('introduction', (socket, authenticated) =>
+    respondToIntroduction(socket, authenticated, (contact) => addresses.respond(contact)),
+  );
   const formatSwitch = new FormatSwitch({
     self,
     raft,
@@ -250,7 +207,6 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     supervisor,
     log,
   });
-  new AddressRefresh({ config, identity, material, members, peers, discovery, random, tasks });
 
   const profiles = new VoterProfiles({
     config,
@@ -269,25 +225,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   members.on('change', () => profiles.updateSoon());
   driver.on('role', () => profiles.updateSoon());
 
-  // The health of the disk, the API and the data.
-  const usedBytes = () => supervisor.current?.calls.usedBytes();
-  const disk = new DiskMonitor({
-    files,
-    directory,
-    raftLog,
-    logEvents,
-    driver,
-    sequencer,
-    leadership,
-    fullVoters: () => followers.blockingFullVoters,
-    quota: new Quota({ bytesMax: config.db.quotaBytes, usedBytes, alarms }),
-    segmentBytes: config.raft.segmentBytes,
-    reusableBytes: () => supervisor.current?.calls.reusableBytes(),
-    whenWritable: (done) => whenWritable(directory, done),
-    alarms,
-    log,
-  });
-  opened.defer(() => disk.stop());
+  // The health of the API and the data.
   const apiHealth = new ApiHealth(alarms, clock);
   if (config.audit.onFailure === 'refuse') {
     alarms.on('change', () => {
@@ -471,38 +409,18 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   // Everything has subscribed, so events may flow.
   await transport.listen();
   feed.start();
-  peers.update();
-  disk.start();
-  const shouldTick = (): boolean => removal.shouldTick(leadership.isLeader);
-  const raftClock = opened.use(new RaftClock({ raft, driver, shouldTick, electionMs, clock }));
-  raftClock.on('beat', () => state.publishIfOlderThan(viewRefreshMs));
-  raftClock.on('beat', () => tasks.tick());
   // Readiness and quarantine change with alarms, and must not seem to lag behind them.
   alarms.on('change', () => queueMicrotask(() => state.publish()));
   const every = (ms: number, work: () => unknown): void => void opened.use(setInterval(work, ms));
+  // Before the timer of the ranking, which reads the results.
   every(rankingTickMs, () => {
     apiHealth.tick();
     writer.tick(writes.sampleWriter());
-    rankWatch.tick(writer.hasSlowDisk);
-    driver.drain();
   });
+  const raftClock = startClusterControl(control, opened);
+  raftClock.prependListener('beat', () => state.publishIfOlderThan(viewRefreshMs));
   every(checkerTickMs, () => checker.tick());
   if (backups !== undefined) every(storeFilePollMs, () => storeFile.poll());
-  every(peersIntervalMs, () => peers.update());
-  // A single voter need not wait for an election timeout.
-  if (raft.membership.voters.join() === self) raft.campaign();
-  // Nor need a new cluster. Only its first member tries, so that the vote is not split.
-  if (bootstrap?.[0]?.name === self) {
-    const timer = opened.use(
-      setInterval(() => {
-        const { role, leader } = raft.softState;
-        if (leader !== undefined) clearInterval(timer);
-        else if (role !== 'candidate' && shouldTick()) raft.campaign();
-        driver.drain();
-      }, config.raft.heartbeatMs),
-    );
-  }
-  driver.drain();
 
   const running = opened.move();
   return {

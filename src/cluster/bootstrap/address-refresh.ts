@@ -2,7 +2,7 @@
 // node exchanges introductions with every discovered address. It accepts a new address only if the
 // node's key and store ID match the cluster record.
 
-import { type ClusterId, storeIdFrom } from '#base/identity/names.ts';
+import { storeIdFrom } from '#base/identity/names.ts';
 import type { Random } from '#base/io/random.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
 import type { MemberRefusal, Members } from '#cluster/membership/members.ts';
@@ -11,10 +11,9 @@ import type { Peers } from '#cluster/peers/peers.ts';
 import type { NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
 import type { LeaderTasks } from '#replication/leader-tasks.ts';
-import type { AuthenticatedNode } from '#security/tls/peer-identity.ts';
 import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import { type Introduction, listVoters, ownInitialMember } from './introduction.ts';
-import { type Contact, contactAll, respondToIntroduction } from './introduction-exchange.ts';
+import { type Contact, contactAll, type Exchange } from './introduction-exchange.ts';
 
 /** Each poll also renews this node's registration in Consul or etcd. */
 const pollIntervalMs = 5000;
@@ -29,6 +28,7 @@ export interface AddressRefreshContext {
   readonly material: () => PeerMaterial;
   readonly members: Members;
   readonly discovery: Discovery;
+  readonly exchange: Exchange;
   readonly peers: Peers;
 }
 
@@ -45,33 +45,23 @@ export class AddressRefresh {
       retry: { firstMs: pollIntervalMs },
       failure: 'discovery failed',
     });
-    context.peers.on('introduction', (socket, authenticated) => {
-      respondToIntroduction(socket, authenticated, (contact) =>
-        this.#respond(contact, authenticated),
-      );
-    });
   }
 
-  #respond(contact: Contact, authenticated: AuthenticatedNode): Introduction {
-    const refusal = this.#checkMember(contact, authenticated);
+  /** Responds to the introduction of a node that looks for its cluster or for a member. */
+  respond(contact: Contact): Introduction {
+    const refusal = this.#checkMember(contact);
     const needsSeeds = refusal === undefined && contact.introduction.stage === 'forming';
     const seen = needsSeeds ? listVoters(this.#context.members.latest.record) : [];
     return { ...this.#introduction(refusal), seen };
   }
 
   /** Returns why the node is not a member. For a member, records its address instead. */
-  #checkMember(
-    { introduction }: Contact,
-    authenticated: Pick<AuthenticatedNode, 'name' | 'keyPin'>,
-  ): MemberRefusal | undefined {
+  #checkMember({ name, keyPin, introduction }: Contact): MemberRefusal | undefined {
     const { members } = this.#context;
-    const refusal = members.refusalOf({
-      ...authenticated,
-      storeId: storeIdFrom(introduction.storeId),
-    });
-    const isTrusted = peerPermissions.hello.address.includes(members.roleOf(authenticated));
+    const refusal = members.refusalOf({ name, keyPin, storeId: storeIdFrom(introduction.storeId) });
+    const isTrusted = peerPermissions.hello.address.includes(members.roleOf({ name, keyPin }));
     if (refusal === undefined && isTrusted) {
-      members.setAddress(authenticated.name, introduction.peerAddress);
+      members.setAddress(name, introduction.peerAddress);
     }
     return refusal;
   }
@@ -97,13 +87,12 @@ export class AddressRefresh {
   }
 
   async #poll(): Promise<number> {
-    const { discovery, identity, material } = this.#context;
+    const { discovery, exchange } = this.#context;
     if (this.#hasMissingMember()) {
       this.#context.peers.introductions.refresh();
-      const cluster: ClusterId = identity.cluster;
-      const round = await contactAll(discovery, this.#introduction(), { cluster, material });
+      const round = await contactAll(discovery, this.#introduction(), exchange);
       for (const contact of round.contacts) {
-        if (contact.introduction.run !== this.#runId) this.#checkMember(contact, contact);
+        if (contact.introduction.run !== this.#runId) this.#checkMember(contact);
       }
     } else await discovery.targets();
     return pollIntervalMs;

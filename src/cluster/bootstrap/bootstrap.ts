@@ -33,7 +33,8 @@ import { type InitialMember, type Introduction, ownInitialMember } from './intro
 import {
   type Contact,
   contactAll,
-  exchangeIntroductions,
+  type Exchange,
+  exchangeOverTls,
   type LocatedContact,
   respondToIntroduction,
 } from './introduction-exchange.ts';
@@ -65,8 +66,9 @@ export interface BootstrapOptions {
 export const formCluster = async (
   options: BootstrapOptions,
 ): Promise<readonly MemberRecord[] | undefined> => {
-  const bootstrap = new Bootstrap(options);
   const { config, identity, material, effects, log } = options;
+  const exchange = exchangeOverTls({ cluster: identity.cluster, material });
+  const bootstrap = new Bootstrap(options, exchange);
   const throttledLog = new ThrottledLog(log, () => effects.clock.monotonicMs());
   const listener: NodePort = await openPeerListener({
     ...config.peer.listen,
@@ -92,8 +94,10 @@ export const formCluster = async (
   }
 };
 
-class Bootstrap {
+/** {@link formCluster} without the peer port, which the simulator replaces. */
+export class Bootstrap {
   readonly #options: BootstrapOptions;
+  readonly #exchange: Exchange;
   readonly #self: InitialMember;
   readonly #runId: string;
   #commitment: Commitment | undefined;
@@ -105,9 +109,10 @@ class Bootstrap {
   #lastReason = '';
   #lastLoggedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(options: BootstrapOptions) {
+  constructor(options: BootstrapOptions, exchange: Exchange) {
     const { config, identity, effects, material } = options;
     this.#options = options;
+    this.#exchange = exchange;
     this.#self = ownInitialMember(config, identity, material());
     this.#runId = Buffer.from(effects.random.bytes(16)).toString('hex');
     this.#commitment = readCommitment(config.node.data, effects.files);
@@ -177,13 +182,14 @@ class Bootstrap {
 
   /** Exchanges introductions with every discovered address. */
   async #poll(): Promise<void> {
-    const { discovery, effects, config, identity, material } = this.#options;
+    const { discovery, effects, config } = this.#options;
     // Only responses requested after a commitment was made can release it.
     const commitment = this.#commitment;
-    const { contacts, failures } = await contactAll(discovery, this.#introduction(''), {
-      cluster: identity.cluster,
-      material,
-    });
+    const { contacts, failures } = await contactAll(
+      discovery,
+      this.#introduction(''),
+      this.#exchange,
+    );
     if (
       commitment !== undefined &&
       commitment === this.#commitment &&
@@ -253,12 +259,10 @@ class Bootstrap {
     initialMember: InitialMember,
     digest: string,
   ): Promise<string | undefined> {
-    const { identity, material } = this.#options;
     const { name, keyPin, storeId } = initialMember;
     const address = this.#view.contacts.find((contact) => contact.name === name)?.resolvedAddress;
     if (address === undefined) return `${name} has no address`;
-    const context = { cluster: identity.cluster, material };
-    const contact = await exchangeIntroductions(address, this.#introduction(digest), context);
+    const contact = await this.#exchange(address, this.#introduction(digest));
     if (typeof contact === 'string') return `${name} did not commit to the bootstrap: ${contact}`;
     const isSameNode =
       contact.name === name &&

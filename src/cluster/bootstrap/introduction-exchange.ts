@@ -45,13 +45,20 @@ export interface LocatedContact extends Contact {
   readonly resolvedAddress: HostPort;
 }
 
-export interface ExchangeContext {
+/** Exchanges introductions with one address. Returns the reason as a string on failure. */
+export type Exchange = (address: HostPort, own: Introduction) => Promise<Contact | string>;
+
+interface ExchangeContext {
   readonly cluster: ClusterId;
   readonly material: () => PeerMaterial;
 }
 
-/** Exchanges introductions with one address. Returns the reason as a string on failure. */
-export const exchangeIntroductions = async (
+export const exchangeOverTls =
+  (context: ExchangeContext): Exchange =>
+  (address, own) =>
+    exchangeIntroductions(address, own, context);
+
+const exchangeIntroductions = async (
   { host, port }: HostPort,
   ownIntroduction: Introduction,
   { cluster, material }: ExchangeContext,
@@ -101,7 +108,7 @@ export interface IntroductionRound {
 export const contactAll = async (
   discovery: Discovery,
   ownIntroduction: Introduction,
-  context: ExchangeContext,
+  exchange: Exchange,
 ): Promise<IntroductionRound> => {
   let targets: readonly Target[];
   try {
@@ -111,7 +118,7 @@ export const contactAll = async (
     return { contacts: [], failures: [`the addresses cannot be looked up: ${reason}`] };
   }
   const results = await Promise.all(
-    targets.map((target) => contactTarget(target, ownIntroduction, context)),
+    targets.map((target) => contactTarget(target, ownIntroduction, exchange)),
   );
   return {
     contacts: results.filter((contact) => typeof contact !== 'string'),
@@ -122,11 +129,11 @@ export const contactAll = async (
 const contactTarget = async (
   { text, addresses }: Target,
   ownIntroduction: Introduction,
-  context: ExchangeContext,
+  exchange: Exchange,
 ): Promise<LocatedContact | string> => {
   let reason = 'host not found';
   for (const resolvedAddress of addresses) {
-    const contact = await exchangeIntroductions(resolvedAddress, ownIntroduction, context);
+    const contact = await exchange(resolvedAddress, ownIntroduction);
     if (typeof contact !== 'string') return { ...contact, address: text, resolvedAddress };
     reason = contact;
   }

@@ -1,15 +1,15 @@
 // The message that nodes exchange during bootstrap and address refresh: JSON in one frame,
 // validated strictly. The certificate authenticates the sender, but the content is unverified.
 
-import { hash, X509Certificate } from 'node:crypto';
+import { hash } from 'node:crypto';
 import * as Type from 'typebox';
 import { parseHostPort } from '#base/io/host-port.ts';
 import { matches, parseMessage } from '#base/json/schema.ts';
 import { hexDigits } from '#base/json/shapes.ts';
+import { pinOf } from '#cluster/peers/own-key.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
 import type { ClusterRecord } from '#protocol/member.ts';
-import { keyPinOf } from '#security/tls/certificate.ts';
 import { trustedVotersOf } from '#security/tls/deny-list.ts';
 import type { PeerMaterial } from '#security/tls/tls-options.ts';
 
@@ -138,11 +138,11 @@ export const parseMemberArgument = (text: string): InitialMember | undefined => 
 export const ownInitialMember = (
   { peer, http }: NodeConfig,
   { name, store }: DirectoryIdentity,
-  { certificate }: PeerMaterial,
+  material: PeerMaterial,
 ): InitialMember => ({
   name,
   storeId: store,
-  keyPin: keyPinOf(new X509Certificate(certificate)),
+  keyPin: pinOf(material),
   peerAddress: formatAddress(peer.advertise),
   apiUrl: `https://${formatAddress(http.advertise)}`,
 });

@@ -33,7 +33,7 @@ interface KeyFile {
 /** The pin is polled five times a second, and parsing a certificate is slow. */
 const pins = new WeakMap<PeerMaterial, string>();
 
-const pinOf = (material: PeerMaterial): string => {
+export const pinOf = (material: PeerMaterial): string => {
   const pin = pins.get(material) ?? keyPinOf(new X509Certificate(material.certificate));
   pins.set(material, pin);
   return pin;

@@ -18,9 +18,13 @@ import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 import { nodeId } from '#raft/types.ts';
 import { linkLogFields } from '#replication/transport/link-fields.ts';
-import { PeerTransport } from '#replication/transport/peer-transport.ts';
 import { ProbeTracker } from '#replication/transport/tls-self-test.ts';
-import type { IncomingSnapshot, SnapshotAnnouncement } from '#replication/transport/transport.ts';
+import type {
+  IncomingSnapshot,
+  SnapshotAnnouncement,
+  Transport,
+  TransportOptions,
+} from '#replication/transport/transport.ts';
 import type { RefusalCause } from '#security/tls/handshake-queue.ts';
 import type { AuthenticatedNode } from '#security/tls/peer-identity.ts';
 import type { HandshakeFailureCode } from '#security/tls/secure-context.ts';
@@ -41,6 +45,7 @@ export interface PeersOptions {
   readonly applyingMs: () => number;
   /** The fingerprint of this node's SQL engine. */
   readonly engine: string;
+  readonly createTransport: (options: TransportOptions) => Transport;
   readonly raft: Raft;
   readonly members: Members;
   readonly alarms: Alarms;
@@ -60,7 +65,7 @@ export interface PeerEvents {
 
 /** Nothing arrives before `transport.listen`. */
 export class Peers extends EventEmitter<PeerEvents> {
-  readonly transport: PeerTransport;
+  readonly transport: Transport;
   readonly calls: PeerCalls;
   readonly gate: PeerGate;
   readonly introductions: Introductions;
@@ -97,7 +102,7 @@ export class Peers extends EventEmitter<PeerEvents> {
       clock,
       log: this.#warnings,
     });
-    this.transport = new PeerTransport({
+    this.transport = options.createTransport({
       cluster: identity.cluster,
       self,
       storeId: identity.store,

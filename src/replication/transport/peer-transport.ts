@@ -100,10 +100,6 @@ export class PeerTransport implements Transport {
     return this.#listener.port;
   }
 
-  /**
-   * Opens the peer port. Dialing starts with `setPeers`.
-   * @throws CodedError `address_in_use`, `config_invalid`
-   */
   async listen(): Promise<void> {
     const { listenHost, listenPort, cluster, material, onRefused, storeId, policy } = this.#options;
     try {

@@ -151,6 +151,11 @@ export type CallReply =
 
 export interface Transport {
   readonly port: number;
+  /**
+   * Opens the peer port. Dialing starts with `setPeers`.
+   * @throws CodedError `address_in_use`, `config_invalid`
+   */
+  listen(): Promise<void>;
   /** Sets the host:port to dial for each peer, and closes other outgoing connections. */
   setPeers(peers: ReadonlyMap<NodeName, string>): void;
   /** Messages for disconnected peers are dropped. Raft retransmits them. */

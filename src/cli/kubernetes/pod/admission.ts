@@ -16,6 +16,7 @@ import {
 } from '#cluster/bootstrap/introduction.ts';
 import {
   contactAll,
+  exchangeOverTls,
   type IntroductionRound,
   respondToIntroduction,
 } from '#cluster/bootstrap/introduction-exchange.ts';
@@ -77,7 +78,7 @@ export const waitForCluster = async (
     const pods = listPods();
     const others = pods.filter(({ name }) => name !== identity.name);
     const discovery = staticDiscovery(others.map(({ peerAddress }) => peerAddress));
-    const round = await contactAll(discovery, introduction, context);
+    const round = await contactAll(discovery, introduction, exchangeOverTls(context));
     const obstacle = findObstacle(identity.name, pods, round);
     if (obstacle === undefined) return true;
     throw new CodedError('not_ready', `this volume is empty, and ${obstacle}`);
@@ -146,7 +147,7 @@ export const admitWaitingPods = async (
   const { contacts } = await contactAll(
     staticDiscovery(missing.map(({ peerAddress }) => peerAddress)),
     introductionOf({ ...self, storeId: identity.store }),
-    { cluster: identity.cluster, material: () => peerFiles.current() },
+    exchangeOverTls({ cluster: identity.cluster, material: () => peerFiles.current() }),
   );
   const refusals: string[] = [];
   for (const { name, peerAddress, readReplica } of missing) {

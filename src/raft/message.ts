@@ -76,6 +76,8 @@ export interface NodeReport {
   readonly isFull: boolean;
   /** For how long its database has been applying the next entries. */
   readonly applyingMs: number;
+  /** The names of its faults. A node of 1.6 lists none. */
+  readonly faults: readonly string[];
 }
 
 /** Echoes a heartbeat's `readContext`. `note` is driver data, opaque to the core. */

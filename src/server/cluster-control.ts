@@ -69,7 +69,7 @@ export const createClusterControl = (
     ...shared,
     directory: config.node.data,
     leadership,
-    fullVoters: () => followers.blockingFullVoters,
+    followers,
     segmentBytes,
   });
   opened.defer(() => disk.stop());

@@ -15,7 +15,9 @@ import type { SoftState } from '#raft/ready.ts';
 import type { NodeId } from '#raft/types.ts';
 import type { Transport } from '#replication/transport/transport.ts';
 import { rankingTickMs, stallTicks } from './limits.ts';
-import { type Rank, rankFrom, ranks, worstOf } from './ranks.ts';
+import { type Fault, type Rank, rankFrom, ranks, worstOf } from './ranks.ts';
+
+const spaceFaults: readonly Fault[] = ['diskLow', 'diskFull'];
 
 export interface FollowersOptions {
   readonly raft: Pick<Raft, 'softState' | 'membership' | 'followers' | 'lastIndex' | 'commitIndex'>;
@@ -95,6 +97,23 @@ export class Followers {
     const { membership } = this.#options.raft;
     if (quorumVote(membership, (name) => this.canAppend(name)) === 'won') return [];
     return membership.voters.filter((name) => this.reportOf(name)?.isFull === true);
+  }
+
+  /** Whether the follower says that its disk is low or full. A silent one says nothing. */
+  lacksSpace(name: NodeId): boolean {
+    const { faults = [], isFull = false } = this.reportOf(name) ?? {};
+    // Only a node of 1.6 is full without a fault.
+    return faults.length === 0 ? isFull : spaceFaults.some((fault) => faults.includes(fault));
+  }
+
+  /**
+   * The voters that lack space, if there is no quorum without them. Further growth would fill their
+   * disks until even DELETE fails.
+   */
+  get blockingLowVoters(): readonly NodeId[] {
+    const { membership } = this.#options.raft;
+    if (quorumVote(membership, (name) => !this.lacksSpace(name)) === 'won') return [];
+    return membership.voters.filter((name) => this.lacksSpace(name));
   }
 
   receive({ from, term, report, partialBytes = 0 }: HeartbeatReply): void {

@@ -62,7 +62,8 @@ export class RankWatch {
   get report(): NodeReport {
     const { canAppend, wallMs } = this.#options;
     const applyingMs = Math.round(this.#options.applyingMs());
-    return { rank: this.ranking.rank, wallMs: wallMs(), isFull: !canAppend(), applyingMs };
+    const { rank, faults } = this.ranking;
+    return { rank, faults, wallMs: wallMs(), isFull: !canAppend(), applyingMs };
   }
 
   /** Pass each outgoing message through it. */

@@ -2,8 +2,8 @@
 // neither a disk, a writer, an API server, nor a link that carries large packets.
 //
 // The model. Components report *faults*, and the worst fault of a node gives its *rank*: fit,
-// impaired, behind, cannot write, or cannot vote. Each heartbeat reply carries that rank to the
-// leader, which adds what only a leader can see, such as a wrong clock. Once a second it asks:
+// impaired, behind, cannot write, or cannot vote. Each heartbeat reply carries both to the leader,
+// which adds what only a leader can see, such as a wrong clock. Once a second it asks:
 //
 //   1. Is there a fit or impaired voter whose rank is strictly better than mine?
 //   2. Are the voters that can vote a quorum? Otherwise the election would fail, and reads too.
@@ -37,7 +37,16 @@ import type { Entry, NodeId } from '#raft/types.ts';
 import type { Clocks } from './clocks.ts';
 import type { Followers } from './followers.ts';
 import { confirmTicks, rankingTickMs, stallTicks } from './limits.ts';
-import { type Faults, leaderRankOf, type Rank, rankOf, ranks, worstOf } from './ranks.ts';
+import {
+  type Fault,
+  type Faults,
+  leaderRankOf,
+  namesOf,
+  type Rank,
+  rankOf,
+  ranks,
+  worstOf,
+} from './ranks.ts';
 
 export interface RankingOptions {
   readonly self: NodeId;
@@ -51,7 +60,7 @@ export interface RankingOptions {
     | 'stepDown'
     | 'delayCampaigns'
   >;
-  readonly followers: Pick<Followers, 'rankOf' | 'isQuorumStalled'>;
+  readonly followers: Pick<Followers, 'rankOf' | 'isQuorumStalled' | 'reportOf' | 'lacksSpace'>;
   readonly clocks: Pick<Clocks, 'isWrong' | 'isFarOff'>;
   /** The present faults of this node. */
   readonly faults: () => Faults;
@@ -78,6 +87,8 @@ interface Resignation {
 export class Ranking {
   /** This node's rank as a successor, which its heartbeat replies carry. */
   rank: Rank = ranks.impaired;
+  /** Its faults when `rank` was computed, which they carry too. */
+  faults: readonly Fault[] = [];
   readonly #options: RankingOptions;
   readonly #term = new StallCounter();
   readonly #betterVoter = new StallCounter();
@@ -105,14 +116,16 @@ export class Ranking {
     return this.rankOf(name) < ranks.cannotWrite;
   }
 
-  /** On the leader: the other voters that may lead, by rank and then by the length of their log. */
+  /** On the leader: the other voters that may lead, by rank, space and the length of their log. */
   get successors(): readonly Follower[] {
-    const { self, raft, mayLead } = this.#options;
+    const { self, raft, followers, mayLead } = this.#options;
     // Equals take turns, so that a leadership which keeps moving reaches each of them.
     return raft.followers
       .filter(({ node }) => raft.membership.voters.includes(node) && mayLead(node))
       .sort((a, b) => Number(a.node < self) - Number(b.node < self))
-      .sort((a, b) => this.rankOf(a.node) - this.rankOf(b.node) || b.match - a.match);
+      .sort((a, b) => b.match - a.match)
+      .sort((a, b) => Number(followers.lacksSpace(a.node)) - Number(followers.lacksSpace(b.node)))
+      .sort((a, b) => this.rankOf(a.node) - this.rankOf(b.node));
   }
 
   /**
@@ -126,9 +139,11 @@ export class Ranking {
     this.#resignation.isRecent = false;
   }
 
-  /** Computes `rank` again. Call it for a change that should not wait for the next tick. */
+  /** Computes `rank` and `faults` again, for a change that should not wait for the next tick. */
   refresh(): void {
-    this.rank = worstOf(rankOf(this.#options.faults()), this.#rememberedRank);
+    const faults = this.#options.faults();
+    this.faults = namesOf(faults);
+    this.rank = worstOf(rankOf(faults), this.#rememberedRank);
   }
 
   /** Call it every `rankingTickMs`, after the ticks of its inputs. Then process Raft's output. */
@@ -151,20 +166,27 @@ export class Ranking {
     const { faults, followers, clocks } = this.#options;
     if (followers.isQuorumStalled) return ranks.cannotWrite;
     const ownFaults = faults();
-    // Unless a quorum has space, the next leader would fill the disks until even DELETE fails.
-    const isImpaired = clocks.isFarOff || (ownFaults.diskLow && this.#areOthersQuorumAt(ranks.fit));
-    return worstOf(leaderRankOf(ownFaults), isImpaired ? ranks.impaired : ranks.fit);
+    const rank = worstOf(leaderRankOf(ownFaults), clocks.isFarOff ? ranks.impaired : ranks.fit);
+    // It refuses the writes that need space, so even an impaired voter with space is better.
+    return ownFaults.diskLow && this.#couldOthersGrow ? worstOf(rank, ranks.behind) : rank;
   }
 
-  /** Whether the other voters that have this rank, or a better one, are a quorum. */
-  #areOthersQuorumAt(rank: Rank): boolean {
+  /** Whether the best successor would accept the writes that need space, and could commit them. */
+  get #couldOthersGrow(): boolean {
+    const { followers } = this.#options;
+    const hasSpace = (name: NodeId): boolean =>
+      followers.reportOf(name)?.isFull === false && !followers.lacksSpace(name);
+    const [best] = this.successors;
+    return best !== undefined && hasSpace(best.node) && this.#areOthersQuorum(hasSpace);
+  }
+
+  #areOthersQuorum(counts: (name: NodeId) => boolean): boolean {
     const { self, raft } = this.#options;
-    const counts = (name: NodeId): boolean => name !== self && this.rankOf(name) <= rank;
-    return quorumVote(raft.membership, counts) === 'won';
+    return quorumVote(raft.membership, (name) => name !== self && counts(name)) === 'won';
   }
 
   get #ticksToConfirm(): number {
-    const needsOwnVote = !this.#areOthersQuorumAt(ranks.cannotWrite);
+    const needsOwnVote = !this.#areOthersQuorum((name) => this.rankOf(name) < ranks.cannotVote);
     return needsOwnVote ? confirmTicks + stallTicks : confirmTicks;
   }
 
@@ -194,7 +216,7 @@ export class Ranking {
       return ranks.cannotVote;
     }
     raft.transferLeadership(successor.node);
-    return ownRank === ranks.impaired ? ownRank : ranks.cannotWrite;
+    return ownRank < ranks.cannotWrite ? ranks.impaired : ranks.cannotWrite;
   }
 
   #updateResignation(): void {

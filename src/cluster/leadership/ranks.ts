@@ -14,6 +14,7 @@ interface FaultRow {
   readonly movesLeader: boolean;
 }
 
+/** The names are part of the peer protocol too. */
 const faultTable = {
   /** An append, or any write to the data directory, does not return. */
   logStalled: { rank: ranks.cannotVote, movesLeader: true },
@@ -54,6 +55,10 @@ export type Faults = Readonly<Record<Fault, boolean>>;
 
 const allFaults = Object.keys(faultTable) as readonly Fault[];
 const leaderFaults = allFaults.filter((fault) => faultTable[fault].movesLeader);
+
+/** The faults that a node has, as it reports them. */
+export const namesOf = (faults: Faults): readonly Fault[] =>
+  allFaults.filter((fault) => faults[fault]);
 
 export const worstOf = (left: Rank, right: Rank): Rank => (left > right ? left : right);
 

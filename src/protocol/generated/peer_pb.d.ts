@@ -164,6 +164,7 @@ export interface NodeReport {
   wallMs: number;
   isFull: boolean;
   applyingMs: number;
+  faults: string[];
 }
 
 export declare const NodeReportSchema: Schema<NodeReport>;

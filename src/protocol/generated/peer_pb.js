@@ -454,6 +454,11 @@ const descriptor = {
            "type": "uint64",
            "id": 4,
            "protoName": "applying_ms"
+          },
+          "faults": {
+           "rule": "repeated",
+           "type": "string",
+           "id": 5
           }
          }
         },

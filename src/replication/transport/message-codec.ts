@@ -164,9 +164,10 @@ const heartbeatReplyFrom = (message: proto.HeartbeatReply): PeerMessage => ({
   ...(message.report && { report: reportFrom(message.report) }),
 });
 
-const reportFrom = ({ rank, wallMs, isFull, applyingMs }: proto.NodeReport) => ({
+const reportFrom = ({ rank, wallMs, isFull, applyingMs, faults }: proto.NodeReport) => ({
   rank,
   wallMs,
   isFull,
   applyingMs,
+  faults,
 });

@@ -10,6 +10,7 @@ import type { Alarms } from '#base/telemetry/alarms.ts';
 import type { Sample } from '#base/telemetry/exposition.ts';
 import { samplesOf } from '#base/telemetry/exposition.ts';
 import type { Logger } from '#base/telemetry/logger.ts';
+import type { Followers } from '#cluster/leadership/followers.ts';
 import type { Leadership } from '#cluster/leadership/leadership.ts';
 import { confirmTicks, stallTicks } from '#cluster/leadership/limits.ts';
 import { databaseSizes, fileBytes } from '#db/storage/database-files.ts';
@@ -40,8 +41,7 @@ export interface DiskMonitorOptions {
   readonly driver: Pick<RaftDriver, 'on' | 'pendingAppend'>;
   readonly sequencer: Pick<Sequencer, 'outcomesUnknown'>;
   readonly leadership: Pick<Leadership, 'isLeader'>;
-  /** On the leader: the voters that cannot append, if there is no quorum without them. */
-  readonly fullVoters: () => readonly string[];
+  readonly followers: Pick<Followers, 'blockingFullVoters' | 'blockingLowVoters'>;
   readonly quota: Pick<Quota, 'poll' | 'writeRefusal'>;
   /** The Raft log grows in steps of this size. */
   readonly segmentBytes: number;
@@ -70,6 +70,11 @@ const lowSpaceMessage = 'the disk of the leader has too little space left';
 const noQuorumMessage = (names: string): string =>
   `the disks of ${names} are full or do not respond, and without them no write is committed`;
 
+const lowVotersMessage = (names: string): string =>
+  `the disks of ${names} have too little space left, and without them no write is committed`;
+
+const deletesNote = 'DELETE and DROP are still accepted';
+
 export class DiskMonitor {
   readonly #options: DiskMonitorOptions;
   readonly #watch: DiskWatch;
@@ -82,6 +87,7 @@ export class DiskMonitor {
   #reusableBytes = 0;
   #isCounting = false;
   #fullVoters = '';
+  #lowVoters = '';
   #isProbing = false;
   /** A log write failed for lack of space, whatever the file system reports as free. */
   #isLogFull = false;
@@ -142,9 +148,9 @@ export class DiskMonitor {
   writeRefusal(frees: boolean): BackendRefusal | undefined {
     if (this.isFull) return refused('disk_full', lowSpaceMessage);
     if (this.#fullVoters !== '') return refused('disk_full', noQuorumMessage(this.#fullVoters));
-    if (!frees && this.isLow) {
-      return refused('disk_full', `${lowSpaceMessage}; DELETE and DROP are still accepted`);
-    }
+    if (!frees && this.isLow) return refused('disk_full', `${lowSpaceMessage}; ${deletesNote}`);
+    if (!frees && this.#lowVoters !== '')
+      return refused('disk_full', `${lowVotersMessage(this.#lowVoters)}; ${deletesNote}`);
     if (!this.isStalled) return frees ? undefined : this.#options.quota.writeRefusal;
     return refused('not_ready', 'the disk of the leader does not respond; try again later');
   }
@@ -159,7 +165,8 @@ export class DiskMonitor {
     void this.#options.quota.poll();
     if (this.#attempt(() => this.#watch.poll(), 'free disk space cannot be determined'))
       this.#applyLevel();
-    this.#fullVoters = this.#options.fullVoters().join(', ');
+    this.#fullVoters = this.#options.followers.blockingFullVoters.join(', ');
+    this.#lowVoters = this.#options.followers.blockingLowVoters.join(', ');
     this.#updateAlarm();
     void this.#countReusable();
     const isCritical = this.#watch.state.level === 'critical';
@@ -187,14 +194,17 @@ export class DiskMonitor {
   }
 
   #updateAlarm(): void {
-    const { level } = this.#watch.state;
     const { alarms } = this.#options;
-    if (level === 'ok' && this.#fullVoters === '') {
-      alarms.clear('disk_full');
-      return;
-    }
-    const message = level === 'ok' ? noQuorumMessage(this.#fullVoters) : levelMessages[level];
-    alarms.raise('disk_full', `${message}; see "A disk is full" in docs/guides/recovery.md`);
+    const problem = this.#describeSpace();
+    if (problem === undefined) alarms.clear('disk_full');
+    else alarms.raise('disk_full', `${problem}; see "A disk is full" in docs/guides/recovery.md`);
+  }
+
+  #describeSpace(): string | undefined {
+    const { level } = this.#watch.state;
+    if (level !== 'ok') return levelMessages[level];
+    if (this.#fullVoters !== '') return noQuorumMessage(this.#fullVoters);
+    return this.#lowVoters === '' ? undefined : lowVotersMessage(this.#lowVoters);
   }
 
   /**

@@ -19,8 +19,16 @@ import {
 } from '#test/raft/lone-node.ts';
 
 const nowMs = 1_700_000_000_000;
-const fit: NodeReport = { rank: ranks.fit, wallMs: nowMs, isFull: false, applyingMs: 0 };
+const fit: NodeReport = {
+  rank: ranks.fit,
+  wallMs: nowMs,
+  isFull: false,
+  applyingMs: 0,
+  faults: [],
+};
 const full: NodeReport = { ...fit, rank: ranks.cannotVote, isFull: true };
+const low: NodeReport = { ...fit, rank: ranks.impaired, faults: ['diskLow'] };
+const avoiding: NodeReport = { ...fit, rank: ranks.impaired, faults: ['avoidsLeadership'] };
 
 const noFaults: ReportedFaults = {
   logStalled: false,
@@ -180,17 +188,52 @@ test('a leader stays unless the voters that can vote are a quorum', () => {
   assert.equal(run(), 'transfers to b at 2');
 });
 
-test('a leader with little disk space stays unless the fit voters are a quorum', () => {
+test('a leader with little disk space stays unless the others with space are a quorum', () => {
   const { faults, reports, watch, run } = createLeader();
   faults.diskLow = true;
-  reports.set(c, { ...fit, rank: ranks.impaired });
-  assert.deepEqual([run(), watch.report.rank], ['stays', ranks.impaired]);
+  reports.set(c, low);
+  assert.equal(run(), 'stays');
+  assert.partialDeepStrictEqual(watch.report, { rank: ranks.impaired, faults: ['diskLow'] });
+  reports.delete(c);
+  assert.equal(run(), 'stays');
   reports.set(c, fit);
   assert.equal(run(), 'transfers to b at 2');
 
   const pair = createLeader(['a', 'b']);
   pair.faults.diskLow = true;
   assert.equal(pair.run(), 'stays');
+});
+
+test('a leader with little disk space also gives way to voters that avoid the leadership', () => {
+  const outcomeWith = (...others: NodeReport[]): string => {
+    const { faults, reports, run } = createLeader(
+      ['a', 'b', 'c', 'd', 'e'].slice(0, others.length + 1),
+    );
+    faults.diskLow = true;
+    for (const [at, name] of [...reports.keys()].entries()) reports.set(name, others[at]);
+    return run();
+  };
+  assert.equal(outcomeWith(avoiding, fit), 'transfers to c at 2');
+  assert.equal(outcomeWith(avoiding, avoiding), 'transfers to b at 2');
+  assert.equal(outcomeWith(low, avoiding, avoiding, avoiding), 'transfers to c at 2');
+});
+
+test('only voters that themselves report a low or full disk can leave no quorum with space', () => {
+  const { watch, reports, run } = createLeader(['a', 'b', 'c'], ['d', 'e']);
+  const blockingWith = (report: NodeReport | undefined): string => {
+    if (report === undefined) reports.delete(c);
+    else reports.set(c, report);
+    run();
+    return watch.followers.blockingLowVoters.join();
+  };
+  for (const name of reports.keys()) reports.set(name, low);
+  assert.equal(blockingWith(fit), '', 'learners do not count');
+  assert.equal(blockingWith(low), 'b,c');
+  assert.equal(blockingWith(undefined), '', 'a silent voter is not low');
+  assert.equal(blockingWith({ ...low, faults: [] }), '', 'nor is one of 1.6');
+  assert.equal(blockingWith({ ...full, faults: ['logStalled'] }), '');
+  assert.equal(blockingWith({ ...full, faults: ['diskFull'] }), 'b,c');
+  assert.equal(blockingWith(full), 'b,c');
 });
 
 test('a leader whose own vote is needed first waits whether its disk hangs', () => {

@@ -188,7 +188,7 @@ test('a node that has stored nothing has not caught up, however short the log is
 
 test("REV-05 a user's cutoff follows the foremost clock of the voters, where the CA may run", async (context) => {
   const { changes, members, reports, raft, acknowledge } = createLeader(context);
-  const report = { rank: 0, wallMs: 0, isFull: false, applyingMs: 0 };
+  const report = { rank: 0, wallMs: 0, isFull: false, applyingMs: 0, faults: [] };
   reports.set('n2', { ...report, clockOffsetMs: 200_000 });
   reports.set('n3', { ...report, clockOffsetMs: -200_000 });
   reports.set('no-voter', { ...report, clockOffsetMs: 1e12 });

@@ -11,18 +11,17 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { upLayout } from '#cli/up/layout.ts';
+import { setTimeout } from 'node:timers/promises';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
 import { Cluster } from '#test/harness/cluster.ts';
-import { prepareUp } from '#test/harness/up.ts';
 import { eventually } from '#test/harness/wait.ts';
 import { fillDisk, mountSmallDisk } from '#test/support/small-disk.ts';
 
 const mib = 1024 * 1024;
 
-const levelOf = async (cluster: Cluster): Promise<string> => {
-  const response = await cluster.request(0, '/status');
+const levelOf = async (cluster: Cluster, at = 0): Promise<string> => {
+  const response = await cluster.request(at, '/status');
   return (response.json as { disk: { level: string } }).disk.level;
 };
 
@@ -118,26 +117,66 @@ test('a database that filled its disk accepts writes and shrinks after rows are 
   await killAndWait(node, 'SIGTERM');
 });
 
-test('a leader whose disk is nearly full gives way to the voters that have space', async (t) => {
-  const disk = mountSmallDisk(t, 400 * mib);
-  if (disk === undefined) return skipOutsideCi(t, 'mounting a small file system needs root');
-  const { directory, portBase } = await prepareUp(3);
-  const { data } = upLayout(directory, 3, portBase).nodes[0] ?? assert.fail();
-  execFileSync('/bin/mv', [data, join(disk, 'data')]);
-  symlinkSync(join(disk, 'data'), data);
-  const cluster = await Cluster.resume(directory, portBase, 3);
-  t.after(() => cluster.stop());
+test('writes go on while a quorum of voters has space, and otherwise only DELETE does', async (t) => {
+  const disks = [0, 1].flatMap(() => mountSmallDisk(t, 200 * mib) ?? []);
+  if (disks.length === 0) return skipOutsideCi(t, 'mounting a small file system needs root');
+  const cluster = await Cluster.withoutNodes(3, `raft:\n  segmentBytes: ${mib}\n`);
+  t.after(() => cluster.remove());
+  for (const [at, disk] of disks.entries()) {
+    const { data } = cluster.node(at);
+    execFileSync('/bin/mv', [data, join(disk, 'data')]);
+    symlinkSync(join(disk, 'data'), data);
+  }
+  const serve = (at: number) => cluster.node(at).serve(`--node.avoidLeadership=${at === 2}`);
+  const makeLow = (at: number) =>
+    eventually('the disk is low', async () => {
+      fillDisk(disks[at] ?? assert.fail(), 15 * mib);
+      return (await levelOf(cluster, at)) === 'low';
+    });
+  const insert = () => cluster.tryExecute(0, ['INSERT INTO t VALUES (1)']);
+  await Promise.all(cluster.indexes.map(serve));
   await cluster.execute(0, ['CREATE TABLE t(v)']);
-  await cluster.transferTo(0);
 
-  await eventually('the disk is low', async () => {
-    fillDisk(disk, 30 * mib);
-    return (await levelOf(cluster)) === 'low';
+  await t.test(
+    'a nearly full leader gives way, although one voter avoids the leadership',
+    async () => {
+      await cluster.transferTo(0);
+      await makeLow(0);
+      await eventually('a write succeeds', async () => (await insert()).status === 200);
+      assert.notEqual(await cluster.leader(), 0);
+      assert.equal(await levelOf(cluster), 'low');
+    },
+  );
+
+  await t.test('a rolling restart beside that follower refuses no write', async () => {
+    for (const at of [2, 1]) {
+      const stopped = cluster.node(at).stop();
+      // Longer than a leader needs to find a voter silent, and to look at the disks again.
+      for (let count = 0; count < 20; count++) {
+        const { status, text } = await insert();
+        assert.notEqual(status, 507, text);
+        await setTimeout(250);
+      }
+      await stopped;
+      await serve(at);
+      await eventually(
+        'the voter that is preferred leads',
+        async () => (await cluster.leader()) === 1,
+      );
+    }
   });
-  await eventually('a write through that node succeeds', async () => {
-    const { status } = await cluster.tryExecute(0, ['INSERT INTO t VALUES (1)']);
-    return status === 200;
+
+  await t.test('a leader with space names the voters without, and still deletes', async () => {
+    await makeLow(1);
+    await eventually('the leader names both', async () => {
+      await cluster.transferTo(2);
+      const { status, text } = await insert();
+      return (
+        status === 507 && /the disks of n1, n2 have too little space.*"applied":"no"/.test(text)
+      );
+    });
+    await cluster.execute(0, ['DELETE FROM t']);
+    rmSync(join(disks[1] ?? assert.fail(), 'ballast'));
+    await eventually('writes resume', async () => (await insert()).status === 200);
   });
-  assert.notEqual(await cluster.leader(), 0);
-  assert.equal(await levelOf(cluster), 'low');
 });

@@ -81,7 +81,13 @@ const samples: readonly PeerMessage[] = [
     kind: 'heartbeat-reply',
     ...envelope,
     readContext: 0,
-    report: { rank: 2, wallMs: 1_700_000_000_000, isFull: true, applyingMs: 1500 },
+    report: {
+      rank: 2,
+      wallMs: 1_700_000_000_000,
+      isFull: true,
+      applyingMs: 1500,
+      faults: ['diskFull'],
+    },
   },
   { kind: 'timeout-now', ...envelope },
 ];

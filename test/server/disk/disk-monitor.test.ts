@@ -9,6 +9,7 @@ import { test } from 'node:test';
 import { type FileSystem, systemFiles } from '#base/io/file-system.ts';
 import { Alarms } from '#base/telemetry/alarms.ts';
 import { createLogger } from '#base/telemetry/logger.ts';
+import { type NodeId, nodeId } from '#raft/types.ts';
 import type { LogEvents } from '#replication/consensus.ts';
 import {
   DiskMonitor,
@@ -117,7 +118,7 @@ const createMonitor = (
     sequencer: { outcomesUnknown: () => undefined },
     whenWritable: (done) => done(),
     leadership: { isLeader: true },
-    fullVoters: () => [],
+    followers: { blockingFullVoters: [], blockingLowVoters: [] },
     ...options,
   });
 };
@@ -265,9 +266,9 @@ test('on a low disk, free pages count only while the logs have space above the c
   inDirectory(async (directory) => {
     const space = { freeBytes: gib - mib };
     let reusable = 0;
-    const fullVoters: string[] = [];
+    const fullVoters: NodeId[] = [];
     const monitor = createMonitor({
-      fullVoters: () => fullVoters,
+      followers: { blockingFullVoters: fullVoters, blockingLowVoters: [] },
       files: createDisk(space),
       directory,
       reusableBytes: () => Promise.resolve(reusable),
@@ -283,7 +284,7 @@ test('on a low disk, free pages count only while the logs have space above the c
     space.freeBytes = 300 * mib;
     assert.equal(await acceptsWrites(), false);
     assert.equal(monitor.writeRefusal(true), undefined);
-    fullVoters.push('n2', 'n3');
+    fullVoters.push(nodeId('n2'), nodeId('n3'));
     monitor.poll();
     assert.match(monitor.writeRefusal(true)?.message ?? '', /n2, n3 are full/);
     monitor.stop();

@@ -4,8 +4,8 @@
 import { CodedError } from '#base/errors.ts';
 import { type ApiClient, workTimeoutMs } from '#cli/client/api-client.ts';
 import { quoteName } from '#db/sql/names.ts';
-import { nameOf, tokensOf } from '#db/sql/tokenizer.ts';
-import { type ClassifiedSql, firstKeyword, noOperation, splitSql } from '#http/hrana/sql-text.ts';
+import { type Control, controlFrom, followControl } from '#db/sql/transaction-levels.ts';
+import { type ClassifiedSql, noOperation, splitSql } from '#http/hrana/sql-text.ts';
 import { atOnce } from '#protocol/sliced.ts';
 import {
   type ReportedLimits,
@@ -43,8 +43,8 @@ export class StreamConnection implements ShellConnection {
   #idleBaton: string | null = null;
   /** The baton for the next request of the open transaction. It can be used only once. */
   #transactionBaton: string | null = null;
-  /** The open savepoints, outermost first, if one of them began the transaction. */
-  #savepoints: string[] = [];
+  /** The BEGIN and the savepoints of the open transaction, as the user has typed them. */
+  #levels: readonly Control[] = [];
   /** The names that the transaction may have given to TEMP tables and views. */
   readonly #temporaryNames = new Set<string>();
 
@@ -100,7 +100,6 @@ export class StreamConnection implements ShellConnection {
   }
 
   async #begin(statement: string, options: RunOptions): Promise<ShellResult> {
-    this.#savepoints = [];
     this.#temporaryNames.clear();
     const request = executeRequest(this.#mayWrite ? statement : 'BEGIN READONLY');
     return this.#send(request, options, 'open');
@@ -151,26 +150,17 @@ export class StreamConnection implements ShellConnection {
 
   /** As in SQLite, SAVEPOINT outside a transaction begins one, and its RELEASE commits. */
   async #runSavepoint(sql: ClassifiedSql, options: RunOptions): Promise<ShellResult> {
-    const verb = firstKeyword(sql);
-    const name = nameOf(sql.text, tokensOf(sql.text).at(-1)) ?? '';
     const beginsTransaction = this.transaction === 'none';
+    const levels = beginsTransaction ? [] : [...this.#levels];
+    const error = followControl(levels, controlFrom(sql.text));
+    if (levels.length === 0) return error === undefined ? this.#commit() : failed(error);
     if (beginsTransaction) {
-      if (verb !== 'SAVEPOINT') return failed(`no such savepoint: ${name}`);
       const begun = await this.#begin('BEGIN', options);
       if (begun.kind === 'failed') return begun;
     }
-    const at = this.#savepoints.lastIndexOf(name);
-    const isOutermost = at === 0;
-    if (verb === 'RELEASE' && isOutermost) return this.#commit();
     const result = await this.#send(executeRequest(sql.text), options);
     if (result.kind === 'failed') return beginsTransaction ? this.#lose(result) : result;
-    if (verb === 'SAVEPOINT') {
-      // After a BEGIN the list stays empty, or releasing the first savepoint would commit.
-      if (beginsTransaction || this.#savepoints.length > 0) this.#savepoints.push(name);
-    } else if (at >= 0) {
-      // Both end all later savepoints, but ROLLBACK TO keeps the one that it names.
-      this.#savepoints.length = verb === 'RELEASE' ? at : at + 1;
-    }
+    this.#levels = levels;
     return result;
   }
 
@@ -217,7 +207,10 @@ export class StreamConnection implements ShellConnection {
     }
     this.#transactionBaton = response.baton;
     if (state !== 'open' || response.baton === null) return this.#lose(result);
-    if (this.transaction === 'none') this.limits = limits;
+    if (this.transaction === 'none') {
+      this.limits = limits;
+      this.#levels = [controlFrom('BEGIN')];
+    }
     this.transaction = 'open';
     return result;
   }

@@ -5,7 +5,7 @@ import { isPragmaOn } from '#db/sql/pragmas.ts';
 import { tableQueryOf } from '#db/sql/schema-rules.ts';
 import { isSchemaEdit } from '#db/sql/statement-class.ts';
 import type { ParsedStatement } from '#db/sql/statement-text.ts';
-import { keywordOf, nameOf } from '#db/sql/tokenizer.ts';
+import { type Control, controlFrom, followControl } from '#db/sql/transaction-levels.ts';
 
 /** Values of the request-scoped pragmas, by name. A missing one is off. */
 export type Settings = Readonly<Record<string, boolean>>;
@@ -16,9 +16,8 @@ export interface SchemaChange {
   readonly settings: Settings;
 }
 
-interface Savepoint {
-  /** Undefined for BEGIN. */
-  readonly name: string | undefined;
+/** An open BEGIN or SAVEPOINT. */
+interface Savepoint extends Control {
   /** Number of schema changes that were made before it. */
   readonly changes: number;
 }
@@ -63,36 +62,20 @@ export const stateAfter = (state: RequestState, parsed: ParsedStatement): Reques
 
 const afterTransactionControl = (
   state: RequestState,
-  { verb, text, tokens }: ParsedStatement,
+  { text, tokens }: ParsedStatement,
 ): RequestState | string => {
-  const { changes, savepoints } = state;
-  const isNamed =
-    verb === 'SAVEPOINT' ||
-    verb === 'RELEASE' ||
-    tokens.some((token) => keywordOf(text, token) === 'TO');
-  const name = isNamed ? nameOf(text, tokens.at(-1)) : undefined;
-  if (state.isHeld && !isNamed) return `${verb} is not allowed in an interactive transaction`;
-  if (verb === 'BEGIN' && savepoints.length > 0) {
-    return 'cannot start a transaction within a transaction';
-  }
-  if (verb === 'BEGIN' || verb === 'SAVEPOINT') {
-    return { ...state, savepoints: [...savepoints, { name, changes: changes.length }] };
-  }
-  const at = isNamed ? savepoints.findLastIndex((savepoint) => savepoint.name === name) : 0;
-  const target = savepoints[at];
-  if (target === undefined && state.isHeld) {
+  const { changes, isHeld } = state;
+  const { verb, name } = controlFrom(text, tokens);
+  if (isHeld && name === undefined) return `${verb} is not allowed in an interactive transaction`;
+  const savepoints = [...state.savepoints];
+  const error = followControl(savepoints, { verb, name, changes: changes.length });
+  if (error !== undefined && isHeld) {
     // The prefix omits the savepoints that precede all DDL. If this is not one of them either, the
     // statement fails, and the writer runs nothing that was authorized after it.
     return { ...state, changes: verb === 'ROLLBACK' ? [] : changes, savepoints: [] };
   }
-  if (target === undefined) {
-    const action = verb === 'ROLLBACK' ? 'rollback' : 'commit';
-    return isNamed ? `no such savepoint: ${name}` : `cannot ${action} - no transaction is active`;
-  }
-  if (verb !== 'ROLLBACK') return { ...state, savepoints: savepoints.slice(0, at) };
-  return {
-    ...state,
-    changes: changes.slice(0, target.changes),
-    savepoints: savepoints.slice(0, isNamed ? at + 1 : 0),
-  };
+  if (error !== undefined) return error;
+  if (verb !== 'ROLLBACK') return { ...state, savepoints };
+  const target = name === undefined ? state.savepoints[0] : savepoints.at(-1);
+  return { ...state, changes: changes.slice(0, target?.changes), savepoints };
 };

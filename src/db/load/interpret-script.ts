@@ -4,7 +4,8 @@
 
 import { isPragmaOn, type Pragma } from '#db/sql/pragmas.ts';
 import { parseUserText } from '#db/sql/statement-text.ts';
-import { keywordOf, nameOf } from '#db/sql/tokenizer.ts';
+import { keywordOf } from '#db/sql/tokenizer.ts';
+import { type Control, controlFrom, followControl } from '#db/sql/transaction-levels.ts';
 import { scriptError } from '#protocol/load-errors.ts';
 import { leadingKeywords, leadingTokens, type ScriptStatement } from './read-script.ts';
 import { classifyStatement, type ScriptAction } from './scan-script.ts';
@@ -21,8 +22,8 @@ export interface ScriptState {
   readonly foreignKeys: boolean | undefined;
   /** The other pragmas that are in effect, by name. */
   readonly pragmas: Readonly<Record<string, string>>;
-  /** The script's open transaction and savepoints, outermost first. BEGIN has no name. */
-  readonly levels: readonly { readonly name: string | undefined; readonly text: string }[];
+  /** The script's open transaction and savepoints, outermost first. */
+  readonly levels: readonly (Control & { readonly text: string })[];
   /** Until when `defer_foreign_keys` is on. */
   readonly deferral: 'off' | 'transaction' | 'lasting';
   /** A transaction that the script has not written is open, and holds a lasting deferral. */
@@ -120,7 +121,7 @@ class Interpreter {
     if (action.kind === 'skip' || (action.kind === 'clear-counters' && this.#isDump))
       return { kind: 'skip' };
     if (/^(?:BEGIN|COMMIT|ROLLBACK|SAVEPOINT|RELEASE)$/.test(verb)) {
-      this.#control(source, verb);
+      this.#control(source);
       return { kind: 'control' };
     }
     const pragma = verb === 'PRAGMA' ? parseUserText(text).statements[0]?.pragma : undefined;
@@ -196,26 +197,17 @@ class Interpreter {
     } else if (levels.length === 0) this.#change({ deferral: 'lasting' });
   }
 
-  #control(source: ScriptStatement, verb: string): void {
-    const { text, line } = source;
-    const name = savepointIn(source);
-    const { levels } = this.state;
-    if (verb === 'BEGIN' && levels.length > 0)
-      throw scriptError(line, 'cannot start a transaction within a transaction');
-    if (verb === 'BEGIN' || verb === 'SAVEPOINT') {
-      if (levels.length === 0) this.#openTransaction();
-      if (name !== undefined) this.#texts.push(text);
-      this.#change({ levels: [...levels, { name, text }] });
-      return;
-    }
-    const at = name === undefined ? 0 : levels.findLastIndex((level) => level.name === name);
-    if (at < 0) throw scriptError(line, `no such savepoint: ${name}`);
-    if (levels.length === 0)
-      throw scriptError(line, `cannot ${verb.toLowerCase()} - no transaction is active`);
-    const kept = verb === 'ROLLBACK' && name !== undefined ? at + 1 : at;
-    this.#change({ levels: levels.slice(0, kept) });
-    if (kept > 0) this.#texts.push(text);
-    else this.#closeTransaction(verb === 'ROLLBACK' ? 'ROLLBACK' : 'COMMIT');
+  #control({ text, line }: ScriptStatement): void {
+    if (!controlPattern.test(leadingKeywords(text, 6)))
+      throw scriptError(line, 'syntax error; is a semicolon missing?');
+    const { verb, name } = controlFrom(text);
+    const levels = [...this.state.levels];
+    const error = followControl(levels, { verb, name, text });
+    if (error !== undefined) throw scriptError(line, error);
+    if (this.state.levels.length === 0) this.#openTransaction();
+    this.#change({ levels });
+    if (levels.length === 0) this.#closeTransaction(verb === 'ROLLBACK' ? 'ROLLBACK' : 'COMMIT');
+    else if (name !== undefined) this.#texts.push(text);
   }
 
   #openTransaction(): void {
@@ -242,14 +234,7 @@ class Interpreter {
 
 /** Matches the keywords of transaction control, in which a quoted name is empty. */
 const controlPattern =
-  /^(?:(?:BEGIN(?: DEFERRED| IMMEDIATE| EXCLUSIVE)?|COMMIT|END|ROLLBACK)(?: TRANSACTION(?: (?!TO$)\S*)?)?|(?:SAVEPOINT|(?:RELEASE|ROLLBACK(?: TRANSACTION)? TO)(?: SAVEPOINT)?) (\S*))$/;
-
-/** The savepoint that transaction control names, in lower case. @throws CodedError `bad_request` */
-const savepointIn = ({ text, line }: ScriptStatement): string | undefined => {
-  const match = controlPattern.exec(leadingKeywords(text, 6));
-  if (match === null) throw scriptError(line, 'syntax error; is a semicolon missing?');
-  return match[1] === undefined ? undefined : nameOf(text, leadingTokens(text, 6).at(-1));
-};
+  /^(?:(?:BEGIN(?: DEFERRED| IMMEDIATE| EXCLUSIVE)?|COMMIT|END|ROLLBACK)(?: TRANSACTION(?: (?!TO$)\S*)?)?|(?:SAVEPOINT|(?:RELEASE|ROLLBACK(?: TRANSACTION)? TO)(?: SAVEPOINT)?) \S*)$/;
 
 const loadableVerb =
   /^(?:INSERT|REPLACE|UPDATE|DELETE|SELECT|VALUES|WITH|CREATE|ALTER|DROP|ANALYZE|REINDEX)$/;

@@ -1,8 +1,8 @@
 // Joins the statements of a script into few writes. Otherwise every statement would be a call to
 // the leader and, outside a transaction, a log entry.
 
-import { nameOf, tokensOf } from '#db/sql/tokenizer.ts';
-import { type ClassifiedSql, firstKeyword, joinStatements } from './sql-text.ts';
+import { type Control, controlFrom, followControl } from '#db/sql/transaction-levels.ts';
+import { type ClassifiedSql, joinStatements } from './sql-text.ts';
 
 /** Joins each write with the reads and writes that follow it. This suits any script. */
 export const withWritesJoined = (
@@ -36,38 +36,23 @@ export const withScriptJoined = (
   return splitAtForeignKeys(statements).flatMap(joinSection);
 };
 
+const controlKinds = new Set<ClassifiedSql['kind']>(['begin', 'commit', 'rollback', 'savepoint']);
+
 /** A log entry has one setting for foreign keys, so each such pragma begins a new section. */
 const splitAtForeignKeys = (statements: readonly ClassifiedSql[]): readonly ClassifiedSql[][] => {
   const sections: ClassifiedSql[][] = [[]];
-  const levels: Levels = [];
+  const levels: Control[] = [];
   for (const sql of statements) {
-    updateLevels(levels, sql);
+    const error = controlKinds.has(sql.kind)
+      ? followControl(levels, controlFrom(sql.text))
+      : undefined;
+    // The script will stop at this error, which ends its transaction.
+    if (error !== undefined) levels.length = 0;
     if (sql.kind !== 'setting' || sql.name !== 'foreign_keys') sections.at(-1)?.push(sql);
     // As in SQLite, the pragma does nothing inside a transaction.
     else if (levels.length === 0) sections.push([sql]);
   }
   return sections;
-};
-
-/** The names of the open savepoints, outermost first. BEGIN has no name. */
-type Levels = (string | undefined)[];
-
-/** `ROLLBACK TRANSACTION t TO SAVEPOINT name` is the longest form. */
-const savepointTokensMax = 6;
-
-const updateLevels = (levels: Levels, sql: ClassifiedSql): void => {
-  if (sql.kind === 'begin') levels.push(undefined);
-  if (sql.kind === 'commit' || sql.kind === 'rollback') levels.length = 0;
-  if (sql.kind !== 'savepoint') return;
-  const verb = firstKeyword(sql);
-  const name = nameOf(sql.text, tokensOf(sql.text, savepointTokensMax).at(-1));
-  if (verb === 'SAVEPOINT') {
-    levels.push(name);
-    return;
-  }
-  // ROLLBACK TO keeps its savepoint. An unknown name ends the script, so no level remains.
-  const at = levels.lastIndexOf(name);
-  levels.length = verb === 'RELEASE' ? Math.max(at, 0) : at + 1;
 };
 
 /** Pragmas at either end stay apart, because only the stream can keep them for the next section. */

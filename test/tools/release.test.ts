@@ -39,7 +39,7 @@ test(
 
 test('actionlint accepts the workflows', requires('actionlint'), () => {
   const workflows = globSync('.github/workflows/*.yaml', { cwd: root });
-  assert.equal(workflows.length, 2);
+  assert.equal(workflows.length, 3);
   const { status, stdout, stderr } = spawnSync('actionlint', workflows, {
     cwd: root,
     encoding: 'utf8',

@@ -96,8 +96,9 @@ export const keepAliveTimeoutMs = 620_000;
 /** TCP keepalive begins after this much silence. A NAT may forget a connection in four minutes. */
 export const tcpKeepAliveMs = 60_000;
 /**
- * The timeout in the header Keep-Alive. A client that was frozen answered no probe, so it must give
- * its connection up before `tcpKeepAliveMs`.
+ * The idle timeout that the header Keep-Alive tells clients. It is below `tcpKeepAliveMs`, because
+ * a frozen client answers no TCP probe and loses its connection. When it wakes up, it must already
+ * regard that connection as expired.
  */
 export const keepAliveAdvertisedMs = 30_000;
 export const connectionsMax = 10_000;

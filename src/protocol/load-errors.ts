@@ -20,7 +20,10 @@ export const scriptError = (
   });
 };
 
-/** The same for a write, with fields from which the sender of a step can tell its own line. */
+/**
+ * As {@link scriptError}, for a script that ran as a write. The line and the reason are also in
+ * `details`, so that the sender of a step can convert the line to that of its file.
+ */
 export const failedWriteError = (line: number, reason: string): CodedError => {
   const { code, message, details } = scriptError(line, reason);
   const statement = { line, reason: excerptOf(reason) };

@@ -21,8 +21,9 @@ export const renderBits = {
   hrana: 128,
 } as const;
 
-// Results in rqlite's format have no codes, and replicas store them. So the write queue recognizes
-// the next two errors by these constants, also in the results of a leader with another release.
+// Results in rqlite's format have no error codes, so the write queue recognizes the next two errors
+// by their text. Do not change it: replicas store these results, and the leader that produced one
+// may run another release.
 
 /** Begins the error of a statement that has succeeded, but whose rows were dropped. */
 export const resultTooLargePrefix = 'result too large: ';

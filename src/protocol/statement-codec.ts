@@ -204,7 +204,9 @@ export const statementTableFrom = (message: Statements | null): Sql =>
     ? { texts: [], statements: [] }
     : { texts: message.texts, statements: message.textIndexes.map(statementSource(message)) };
 
-/** The same, for an API server. */
+/**
+ * As {@link statementTableFrom}, but in slices, so that an API server can serve others meanwhile.
+ */
 export function* statementTableSliced(message: Statements | null): Sliced<Sql> {
   if (message === null) return statementTableFrom(message);
   const { texts, textIndexes, parameterCounts } = message;

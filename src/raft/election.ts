@@ -136,8 +136,9 @@ export const tickElection = (state: RaftState): void => {
 };
 
 /**
- * The factor of the timeout. Votes wait for a disk, so a fixed timeout would end every election
- * before the votes of slow disks arrive. One failure is usually a split vote, and does not count.
+ * By how much the election timeout is multiplied: it doubles with each election that fails. A vote
+ * is synced before it is sent, so with slow disks a fixed timeout would end every election before
+ * the votes arrive. The first failure is usually a split vote, and does not count.
  */
 const backoffOf = ({ leaderlessTerms }: RaftState): number =>
   Math.min(2 ** Math.max(0, leaderlessTerms - 1), electionBackoffMax);

@@ -28,8 +28,9 @@ export const alarmsMax = 16;
 export const cachedEntriesMax = 4096;
 
 /**
- * Election timeouts without a leader for which `delayCampaigns` holds. The others get at
- * least five attempts. The wait must end, because this node may be the only one that can win.
+ * For how many election timeouts without a leader `delayCampaigns` keeps a node from campaigning.
+ * That gives the other voters at least five attempts. The delay must end, because this node may be
+ * the only one that can win.
  */
 export const campaignDelayTimeouts = 12;
 

@@ -1,15 +1,23 @@
-// After an outage, a new leader serves the writes that have waited before it begins a transaction.
+// After an outage, a new leader first serves the plain writes that have piled up. For a short time,
+// their turn, it begins no interactive transaction.
 //
-// The fault that caused the outage often cuts off the client of a transaction too. If that
-// transaction came first, the waiting writes would lose `db.transactionBlockMs` more. They cannot
-// simply be sorted in the queue, because most of them are still on their way to the new leader.
+// The fault that caused the outage often cuts off the client of a transaction too. That transaction
+// would then hold the writer, idle, for `db.transactionBlockMs`, and prolong the outage for all
+// others. Sorting the queue would not help, because most of the waiting writes are still on their
+// way to the new leader.
 
-/** A shorter time without a commit is an ordinary election, or a planned transfer. */
+/**
+ * A new term counts as the end of an outage after this long without a commit. An ordinary election
+ * or a planned transfer takes less.
+ */
 const outageMs = 3000;
-/** The client packages look for a new leader this often while a response is late. */
+/** How long the turn lasts. Our clients look for a new leader this often while they wait. */
 const turnMs = 1000;
 
-/** All times use the same monotonic clock. An idle time cannot be told from an outage. */
+/**
+ * Tells when the turn is running. All times use the same monotonic clock. A new term after an idle
+ * period also begins a turn, because a node sees no commits in either case.
+ */
 export class BacklogTurn {
   #commitTerm = 0;
   #commitMs = Number.POSITIVE_INFINITY;

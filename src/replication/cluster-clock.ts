@@ -6,7 +6,7 @@
 /** Over 100,000 years. Only a forged time gets here, and counting on would overflow. */
 const clusterTimeMsMax = 2 ** 52;
 
-/** Cluster time at some moment, and in the last command that the node had applied by then. */
+/** Two cluster times: that of the last applied command, and that at which the clock was read. */
 export interface ClockReading {
   readonly commandMs: number;
   readonly nowMs: number;
@@ -14,7 +14,10 @@ export interface ClockReading {
 
 /** A node's reading of cluster time. The writer has none, so a hijacked one cannot move it. */
 export class ClusterClock {
-  /** From before a restart (saved-clock.ts). It counts only while its command is the last. */
+  /**
+   * The reading from before a restart (saved-clock.ts). The clock resumes from it only if the last
+   * applied command is still the same.
+   */
   saved: ClockReading | undefined;
   readonly #monotonicMs: () => number;
   #offsetMs = 0;
@@ -35,7 +38,7 @@ export class ClusterClock {
     return { commandMs: this.#commandMs, nowMs: this.nowMs() };
   }
 
-  /** For a command that has its time from this clock, which therefore goes on unchanged. */
+  /** Records a command to which this node has given its time. The clock needs no adjustment. */
   noteOwnCommand(clusterTimeMs: number): void {
     this.#commandMs = clusterTimeMs;
   }

@@ -39,8 +39,9 @@ const beforeFirstEntry: CommittedConfiguration = {
 };
 
 /**
- * What the creator of a cluster stores before its log records the first snapshot. As after
- * `prepareSnapshot`, a start takes the one that the log has reached.
+ * The configurations that the creator of a cluster stores before its log records the first
+ * snapshot: an empty one, and that of entry 1. A start takes whichever the log has reached, so a
+ * crash between the two writes leaves a node without a cluster.
  */
 export const withFirstSnapshot = (first: CommittedConfiguration): CommittedConfiguration[] => [
   beforeFirstEntry,

@@ -16,7 +16,10 @@ const noData = refused('not_ready', 'this node has no data yet; try again, or us
 
 export class ReadGate {
   isOpen = false;
-  /** No entry is applied. Such a database is not an old state of a cluster that began with data. */
+  /**
+   * No entry has been applied yet. The empty database must not be read, even as stale data: a
+   * cluster that was created from a backup has never been empty.
+   */
   #isEmpty = false;
   /**
    * Exists from when the first read waits until the gate opens. All reads share it, so once it has

@@ -1,6 +1,8 @@
-// Saves a node's reading of cluster time. The log has only the time of the last write, so each
-// restart would take an idle cluster back to it, and nothing would expire: not even the backups
-// that hold purged data. Heartbeat writes would cause backups, and the wall clock can jump ahead.
+// Saves a node's reading of cluster time (cluster-clock.ts) in a file. The log has only the time of
+// the last write. Without the file, each restart would set an idle cluster's clock back to that
+// time, and nothing would expire, not even backups that hold purged data. Periodic writes to the
+// log are no alternative, because each would make a new backup due. Nor is the wall clock, which
+// can jump ahead.
 //
 // The file is not synced. If it is lost, old or damaged, things only expire later.
 import { join } from 'node:path';
@@ -14,7 +16,10 @@ const readingBytes = 16;
 /** The reading is stored twice, so that damage shows. */
 const fileBytes = 2 * readingBytes;
 
-/** A restart loses the time since the last save: at most this share of the period of retention. */
+/**
+ * A restart loses the time since the last save. The interval between saves is therefore this share
+ * of the retention period, within the bounds below.
+ */
 const lostShare = 0.01;
 const [intervalMsMin, intervalMsMax] = [250, 60_000];
 
@@ -23,7 +28,7 @@ export interface SavedClockOptions {
   readonly clusterClock: ClusterClock;
   /** Whether the node has applied its whole log. A starting node's clock is behind until then. */
   readonly isCurrent: () => boolean;
-  /** The period of retention. Undefined: forever. */
+  /** How long backups are kept. Undefined: forever. */
   readonly keepForMs: number | undefined;
   readonly files: FileReader;
   readonly tasks: LeaderTasks;

@@ -233,13 +233,19 @@ export class NodeUsers {
     return reply ?? { kind: 'kept', code: 'not_ready', message: 'the node is starting' };
   }
 
-  /** A copy that is merely outdated, for example because it is read-only, is not edited. */
+  /**
+   * Whether someone has edited the auth file. A file that is only behind the replicated users, for
+   * example because it is read-only, does not count as edited.
+   */
   #isEdited(fileText: string): boolean {
     const digest = tryDigest(fileText);
     return digest !== usersDigest(this.text) && digest !== this.#uneditedDigest;
   }
 
-  /** Until the first update, that is the digest of the file which this node followed. */
+  /**
+   * The digest that the auth file has if nobody has edited it. Until this node has first updated
+   * the file, there is no marker, and that is the digest of the text which the node last loaded.
+   */
   get #uneditedDigest(): string {
     return this.#readMarker() ?? usersDigest(this.#file.text);
   }

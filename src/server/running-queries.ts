@@ -28,7 +28,7 @@ export const runningRequests = async (
   });
 };
 
-/** Those requests, and the transaction that holds the writer. */
+/** The requests that the API servers are running, and the transaction that holds the writer. */
 export const runningQueries = async (
   node: RaftNode,
   apiServers: RequestHosts,

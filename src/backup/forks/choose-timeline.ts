@@ -2,15 +2,17 @@
 //
 // A timeline should hold the entries of one log, and a restore takes the highest timeline. Both
 // assumptions fail when a copy of a node writes to its original's store. Another timeline that such
-// a second writer uses is called a rival here. The choice keeps three invariants:
+// a second writer uses is called a rival here. The choice keeps four invariants:
 //
 // 1. A leader appends only to a timeline that its log provably continues (compare-log.ts). In any
 //    doubt it begins a new one, which costs a backup and is always safe.
 // 2. If a leader's timeline is not the highest, the higher ones are rivals. The caller marks each
 //    as a fork, so that a restore asks the operator instead of returning the rival's data.
-// 3. So is the highest timeline, if a starting cluster lacks some of its entries: the cluster has
-//    come back from a disk snapshot, or empty. Only `stockade recover` gives up entries on purpose.
-// 4. A cluster that is alone finds no rival, whatever its earlier leaders upload late.
+// 3. The highest timeline is a rival too, if it has entries that a starting cluster lacks. That
+//    cluster has come back from a disk snapshot, or empty. The exception is `stockade recover`,
+//    which gives up entries on purpose.
+// 4. A cluster that is the store's only writer finds no rival, even if a former leader's upload
+//    arrives late.
 import type { Segment } from '#backup/store/object-names.ts';
 import { type OwnLog, originOfRun, originOfSegment } from './compare-log.ts';
 import type { KnownEnd, Survey, TimelineSurvey } from './survey.ts';
@@ -115,7 +117,8 @@ const findRivalsOfNewTimeline = async ({ timelines }: Survey, own: OwnHistory) =
   if (known === undefined) {
     const newest = timelines.at(-1);
     const isRival = newest !== undefined && (await isRivalAtStart(newest, own));
-    // The samples do not show where the histories part, so the new timeline is no branch.
+    // The sampled segments do not show the last entry that both histories share, so the new
+    // timeline cannot be recorded as a branch of the old one.
     return { rivals: isRival ? [newest.timeline] : [], shared: undefined };
   }
   const rivals: number[] = [];

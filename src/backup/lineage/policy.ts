@@ -1,24 +1,31 @@
-// Decides which retention applies: the one that the operator last stated. A node's settings alone
-// do not show that, because a rebuild often starts from a shorter configuration. So each cluster
-// records its retention in a marker, and a setting that is not set never keeps less than that.
+// Decides how long backups are kept. A rebuilt cluster often starts with a minimal configuration,
+// and the default retention could then delete backups that its predecessor was told to keep. So
+// each cluster records its retention in a marker in the store. A setting that the operator has set
+// always applies. One that is unset keeps at least as much as the marker says.
 import type { Catalog, Retention } from '#backup/store/catalog.ts';
 import type { Marker } from '#backup/store/markers.ts';
 
-/** A node's settings. */
+/** The retention in a node's settings. */
 export interface ConfiguredRetention extends Retention {
-  /** The parts that have their default, because the operator has not set them. */
+  /** The fields that have their default value, because the operator has not set them. */
   readonly unset?: readonly (keyof Retention)[];
 }
 
 export interface Policy {
   readonly keep: Retention;
-  /** The most that this cluster, or a predecessor that still has backups, has recorded. */
+  /** The longest retention in the markers of this cluster, and of a predecessor with backups. */
   readonly earlier: Retention | undefined;
-  /** No period is set, and the predecessor has recorded none, as before 1.6. No backup expires. */
+  /**
+   * Nothing says how long the predecessor's backups should be kept: `keepFor` is unset, and there
+   * is no marker, as before 1.6. No backup expires then.
+   */
   readonly isInDoubt: boolean;
 }
 
-/** The most that the markers of these clusters keep. A change leaves two for a moment. */
+/**
+ * The longest retention that these clusters have recorded. A cluster has two markers after a change
+ * of its settings, until the old one is deleted.
+ */
 const recordedBy = ({ markers }: Catalog, ids: readonly string[]): Retention | undefined =>
   markers
     .filter((marker) => marker.kind === 'retention')
@@ -36,8 +43,11 @@ export const keepsLess = (left: Retention, right: Retention): boolean =>
   (left.periodMs ?? Infinity) < (right.periodMs ?? Infinity) || left.count < right.count;
 
 /**
- * @param all the catalog of all clusters
- * @param id the short ID of the cluster, as is `predecessor`
+ * The retention that applies to a cluster.
+ *
+ * @param all the catalog of all clusters in the store
+ * @param id the short ID of the cluster
+ * @param predecessor the short ID of the cluster that it was rebuilt from, if any
  */
 export const policyOf = (
   all: Catalog,

@@ -1,5 +1,6 @@
-// Deletes what has expired, after each run of the backup schedule. Nothing is deleted unless the
-// backup that takes its place has just been downloaded, and has matched its checksum.
+// Deletes expired backups and archive segments, after each run of the backup schedule. The backup
+// that becomes the oldest is first downloaded and compared with its checksum, because restores will
+// depend on it.
 import { forkedTimelines } from '#backup/forks/histories.ts';
 import { type Policy, retentionMarker } from '#backup/lineage/policy.ts';
 import { type ArchiveIdentity, updateRecords } from '#backup/lineage/records.ts';
@@ -21,7 +22,7 @@ export interface PruneTask extends ArchiveIdentity {
 }
 
 export interface PruneResult {
-  /** Why expired objects remain, or empty. It does not fail the backup. */
+  /** Why expired objects could not be deleted, or empty. The backup succeeds regardless. */
   readonly pruneError: string;
   /** The backups of this cluster that were found to be corrupt. */
   readonly corrupt: readonly Damage[];
@@ -46,7 +47,8 @@ export const prune = async (
     if (isInDoubt) throw unknownPolicyError();
     const damage = await verifyBackup(store, base);
     if (damage === undefined) return true;
-    // The watch reports only the cluster's own objects.
+    // The store's watch reports damage only to this cluster's backups, so that of a predecessor is
+    // reported as an error of pruning.
     if (base.cluster === id) corrupt.push(damage);
     else pruneError = `${damage.message}. The backup before it is kept.`;
     return false;
@@ -73,7 +75,7 @@ const isForked = async (store: BackupStore, all: Catalog, task: PruneTask): Prom
   return (
     fork !== '' ||
     forkedTimelines(all, id).length > 0 ||
-    // The leader may not have marked this one yet.
+    // A higher timeline is a fork too, even before the leader has written its marker.
     all.runs.some((run) => run.cluster === id && run.timeline > task.timeline)
   );
 };

@@ -62,7 +62,7 @@ export class ScheduledBackups {
   #lastStored: StoredBackup | undefined;
   /** The time of the newest backup in the store; 0 if unknown. */
   #newestMs = 0;
-  /** That of the last run. */
+  /** The retention policy that the last run applied. */
   #policy: Policy | undefined;
   /** Consecutive runs that have left expired objects. */
   #pruneFailures = 0;

@@ -62,13 +62,19 @@ export interface BackupTask extends PruneTask {
   /** The age public keys to encrypt to. Absent: no encryption. */
   readonly recipients?: readonly string[] | undefined;
   readonly keep: ConfiguredRetention;
-  /** Up to this long after the newest, it waits while a replay would be faster than a backup. */
+  /**
+   * A backup that is due is put off while replaying the archive would be faster than taking it, but
+   * only until the newest backup has this age.
+   */
   readonly intervalMaxMs?: number | undefined;
   /** If the newest backup has this name, another is taken although none is due. */
   readonly insufficient?: string;
-  /** So it is if the newest backup ends before this entry. */
+  /** A backup is also forced if the newest one ends before this entry. */
   readonly requiredIndex?: number;
-  /** Or if one of these nodes took it, and it does not end after that node's entry. */
+  /**
+   * Nodes whose data may have been wrong up to `index`. A backup is also forced if one of them took
+   * the newest, and that does not end after its `index`.
+   */
   readonly diverged?: readonly { readonly name: string; readonly index: number }[] | undefined;
 }
 

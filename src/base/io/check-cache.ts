@@ -1,13 +1,16 @@
-// The page cache with which SQLite compares a table with its indexes. That probes each index at
-// random, and takes three times as long once an index exceeds the cache. The size follows the
-// node's memory budget, and child processes inherit it.
+// Sizes SQLite's page cache for integrity checks. A check looks up each row in each index, in
+// random order, and takes three times as long once an index exceeds the cache. The size grows with
+// the node's memory budget, and reaches child processes in an environment variable.
 
 const variable = 'STOCKADE_INHERITED_CHECK_CACHE';
-/** A node needs this much for other work. With a larger cache, it would have to end a load. */
+/**
+ * The part of the budget that other work needs. If the cache took from it, the node would exceed
+ * its budget during a load, and end the load.
+ */
 const reservedBytes = 384 * 1024 * 1024;
-/** Of the budget beyond that. */
+/** The cache's share of the rest of the budget. */
 const budgetShare = 1 / 8;
-/** The default of a connection, which a command keeps. */
+/** A connection's default size. It also applies in a command, which has no memory budget. */
 const kibMin = 16_000;
 const kibMax = 512 * 1024;
 

@@ -5,9 +5,9 @@ import { withTimeout } from './timers.ts';
 /** Resolves to every address of a host. Rejects with a system error. */
 export type LookUp = (host: string) => Promise<LookupAddress[]>;
 
-/** A lookup that takes longer is late, and the name's last answer stands in for it. */
+/** After this long, a lookup counts as late, and the name's last answer is used instead. */
 const lateMs = 1000;
-/** Far more than a cluster has. Those of former members make way. */
+/** How many names are remembered. The oldest, such as those of former members, are dropped. */
 const namesMax = 1024;
 
 const pendingLookups = new Map<string, Promise<LookupAddress[]>>();
@@ -16,8 +16,9 @@ const lastAnswers = new Map<string, LookupAddress[]>();
 
 /**
  * Asks the system each time, but returns the name's last answer if the lookup is late or fails, so
- * that an outage of the name servers is not one of the cluster (as in RFC 8767). The caller must
- * authenticate whatever it finds at an address, and sets a deadline.
+ * that the cluster survives an outage of the name servers (as in RFC 8767). An old address may
+ * belong to another machine by now, so the caller must authenticate the peer. It must also set a
+ * deadline, because the first lookup of a name has none.
  */
 export const lookUp: LookUp = (host) => {
   const lookup = sharedLookup(host);

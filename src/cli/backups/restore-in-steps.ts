@@ -25,11 +25,14 @@ import { withTemporaryFile } from './verified-download.ts';
 
 /** Where an import goes on: the value of `--resume`. */
 export interface ResumePoint {
-  /** The statements that are applied. */
+  /** How many statements have been applied. */
   readonly applied: number;
   /** See `Step.digest`. Absent if the user has counted the statements, and vouches for them. */
   readonly digest?: string | undefined;
-  /** If later steps may be applied too: what their keys begin with, and when the first was sent. */
+  /**
+   * Set if later steps may have been applied too. `id` is in the idempotency key of each step, and
+   * `sentMs` is when the first of those steps was sent.
+   */
   readonly run?: { readonly id: string; readonly sentMs: number } | undefined;
 }
 
@@ -116,7 +119,10 @@ const applySteps = async (
   const stop = listenForStop();
   let reportedMs = 0;
   let digest: string | undefined;
-  /** Kept for the first step that is sent, whose check of the time covers the later ones. */
+  /**
+   * The interrupted run, until the first step has been sent again. Its `sentMs` tells whether the
+   * cluster still has that step's key. The keys of later steps are newer, and need no check.
+   */
   let earlier = from.run;
   for (const step of steps) {
     if (step.end === from.applied && step.digest !== (from.digest ?? step.digest)) {
@@ -199,7 +205,10 @@ const lineIn = ({ statements }: Step, sentLine: number): number => {
   return failed?.line ?? sentLine;
 };
 
-/** The applied statements must stay as they are, and a transaction would ignore the pragma. */
+/**
+ * Says where to turn foreign keys off: just before the failed step, because the applied statements
+ * must not be edited. Inside a transaction SQLite would ignore the pragma, so that is ended first.
+ */
 const keysAdviceFor = ({ start, line, isInTransaction }: Step): string => {
   if (start === 0) return keysAdvice('at the top of the text');
   const sql = isInTransaction ? 'COMMIT; PRAGMA foreign_keys=OFF; BEGIN;' : undefined;

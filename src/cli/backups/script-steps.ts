@@ -16,16 +16,21 @@ import { scriptError } from '#protocol/load-errors.ts';
 
 /** Consecutive statements of a script. */
 export interface Step {
-  /** How many statements of the script precede it, and precede the next step. */
+  /**
+   * The step has the script's statements from `start` up to, but without, `end`, counted from 0.
+   */
   readonly start: number;
   readonly end: number;
-  /** Of the statements up to its end, as 12 hexadecimal digits. */
+  /**
+   * A hash of all statements before `end`, as 12 hexadecimal digits. With it, a resumed import
+   * notices that the applied part of the file was edited.
+   */
   readonly digest: string;
   /** The line on which it begins. */
   readonly line: number;
-  /** It continues one of the script's transactions. */
+  /** The step begins inside one of the script's transactions, which was too large for one step. */
   readonly isInTransaction: boolean;
-  /** What to send, which may be nothing. Each has the line on which it begins in the script. */
+  /** The statements to send, each with its line in the script. Empty if the step has no effect. */
   readonly statements: readonly Pick<ScriptStatement, 'text' | 'line'>[];
 }
 
@@ -34,8 +39,9 @@ const stepBytesMax = 2 * 1024 * 1024;
 const stepStatementsMax = 10_000;
 
 /**
- * Other writes wait for a step, so its work is limited to 1. The work of a statement is estimated
- * from its text and not measured, because a resumed import must cut at the same places.
+ * Other writes wait while a step runs, so its work is limited. Each statement has a cost, and a
+ * step is full at a total of 1. The cost is estimated from the text instead of measured, because a
+ * resumed import must cut the script at the same places.
  */
 const rowCostMin = 1 / stepStatementsMax;
 const otherCost = 1 / 100;
@@ -43,8 +49,9 @@ const otherCost = 1 / 100;
 const indexCostShare = 0.1;
 
 /**
- * Reads all of a script, and returns a function that gives its steps, and its number of statements.
- * A step begins after the first `resumeAt` statements. If one would anyway, the steps are the same.
+ * Checks a whole script. Returns a function that yields its steps, and its number of statements. A
+ * step always begins after the first `resumeAt` statements. If the first run had a boundary there
+ * too, the later steps are the same as in that run.
  *
  * @param read reads the script from its start
  * @throws CodedError `statement_refused` for a script that would mean something else in steps;
@@ -62,19 +69,26 @@ export const planSteps = (
       throw notInSteps(shadowLine, 'no ordinary write can fill the storage of a virtual table');
     return { steps, total: checkCounters(steps()) };
   } catch (error) {
-    // The advice to do without steps is wrong if that fails too.
+    // The error may advise loading the file without steps. If the script has a fault that prevents
+    // that too, this loop throws that error instead.
     for (const _statement of interpret());
     throw error;
   }
 };
 
-/** A last statement that is cut off elsewhere fails with its step. */
+/**
+ * Whether the text ends within a token, such as a string. A file that is cut off between tokens is
+ * not noticed here, and fails only in its last step.
+ */
 const endsInToken = (text: string): boolean => tokensOf(text).at(-1)?.kind === 'illegal';
 
 const notInSteps = (line: number, reason: string) =>
   scriptError(line, `${reason}; load this file without --in-steps`, 'statement_refused');
 
-/** Refuses `last_insert_rowid()` and `changes()` in several steps. Returns the last `end`. */
+/**
+ * Refuses a script that calls `last_insert_rowid()` or `changes()` and needs several writes,
+ * because each write starts these counters afresh. Returns the number of statements.
+ */
 const checkCounters = (steps: Iterable<Step>): number => {
   let [writes, total] = [0, 0];
   let storedLine: number | undefined;
@@ -83,7 +97,7 @@ const checkCounters = (steps: Iterable<Step>): number => {
     for (const { text, line } of statements) {
       if (usesPreviousStatement(text)) calledLine ??= line;
       else if (mentionsCounters(text)) storedLine ??= line;
-      // It may fire the trigger or read the view that has the call.
+      // An earlier statement has stored a call in a trigger or view, which this write may run.
       else if (/^(?:INSERT|REPLACE|UPDATE|DELETE|WITH)\b/i.test(text)) calledLine ??= storedLine;
     }
     writes += Math.sign(statements.length);
@@ -98,7 +112,8 @@ type Group = readonly InterpretedStatement[];
 /** Groups the statements between which no step may begin. */
 const groupsOf = (script: Iterable<InterpretedStatement>): Iterable<Group> => {
   const transactions = join(singly(script), isInTransaction, requireAdding);
-  // A lasting deferral promises no atomicity. If it is cut, its keys must hold after each step.
+  // Statements under a lasting `defer_foreign_keys` stay together if they fit a step. Otherwise
+  // they may be cut anywhere, and the foreign keys must then hold after each step.
   return join(transactions, ({ after }) => after.isWrapped);
 };
 
@@ -147,7 +162,10 @@ function* join(
   if (held.length > 0) yield held.flat();
 }
 
-/** If a later step fails, a part of the transaction stays, which must have destroyed nothing. */
+/**
+ * Refuses a statement that changes or deletes data, within a transaction that has to be cut. If a
+ * later step failed, the earlier steps of that transaction would stay applied.
+ */
 const requireAdding = ({ source: { text, line }, action }: InterpretedStatement): void => {
   if (action.kind === 'skip' || action.kind === 'set-counter') return;
   const changesRows =
@@ -185,7 +203,8 @@ function* pack(groups: Iterable<Group>, resumeAt: number): Generator<Step> {
   }
   for (const group of groups) {
     const groupCost = group.reduce((sum, item) => sum + costs.of(item), 0);
-    // One write cannot cascade if it also writes without foreign keys.
+    // Actions such as ON DELETE CASCADE do not run in a write that also writes with foreign keys
+    // off. So a change of that setting begins a new step.
     const switchesKeys = group[0]?.before.foreignKeys !== items[0]?.before.foreignKeys;
     if (switchesKeys || cost + groupCost > 1 + rowCostMin / 2) yield* take();
     for (const item of group) {
@@ -210,7 +229,7 @@ const statementsOf = (first: InterpretedStatement, items: Group): Step['statemen
 
 /** Estimates the work of each statement of a script, in order. */
 class Costs {
-  /** Of the rows of each table that the script has created. */
+  /** For each table that the script has created: the cost of the rows inserted so far. */
   readonly #tables = new Map<string, number>();
 
   of({ source: { text }, action }: InterpretedStatement): number {

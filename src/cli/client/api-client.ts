@@ -35,7 +35,10 @@ export interface ApiRequest {
 
 /** The default idle timeout. */
 const idleTimeoutMs = 120_000;
-/** That of statements and backups, which the server limits: beyond any `db.statementDeadlineMs`. */
+/**
+ * The idle timeout for statements and backups. The server limits those itself, so this only has to
+ * exceed the highest `db.statementDeadlineMs`.
+ */
 export const workTimeoutMs = 61 * 60_000;
 
 /** Limits how much of an error response is read. */

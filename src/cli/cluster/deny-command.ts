@@ -114,7 +114,8 @@ const certificateSubject = (path: string, context: Context): Subject => {
     const others = describeOtherCredentials(user ?? { username: client.name, perms: [] });
     return { target, notes: [onlyThisOne, ...others] };
   }
-  // It can pass `http.verifyClient`, and another node's settings may find a user in it.
+  // A certificate that names no user here is still worth denying: it can pass `http.verifyClient`,
+  // and a node with another `http.certificateUser` may find a user in it.
   if (client.kind === 'unnamed')
     return {
       target,
@@ -213,7 +214,8 @@ const denySubjects = async (
 /** @throws CodedError `not_found` if the name is probably mistyped, and so locks out no thief */
 const requireKnownUser = (name: string, context: Context, holders: readonly string[]): void => {
   const present = context.users.map(({ username }) => username);
-  // Any other entry may be that of the same mistake.
+  // Only the entry of a removal proves that a user once existed. One from `stockade deny` may come
+  // from the same typing mistake.
   const removed = context.denied.filter(({ issuer }) => issuer === removalMark);
   const earlier = [...holders, ...removed.map((denial) => denial.name)];
   if (present.includes(name) || earlier.includes(userDenialName(name))) return;

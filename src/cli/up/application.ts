@@ -71,7 +71,7 @@ const sendSignal = (pid: number, signal: NodeJS.Signals | 0): boolean => {
   }
 };
 
-/** Those of Debian, Fedora, SUSE and macOS. */
+/** The system's bundle of CA certificates on Debian, Fedora, SUSE and macOS. */
 const systemCaFiles = [
   '/etc/ssl/certs/ca-certificates.crt',
   '/etc/pki/tls/certs/ca-bundle.crt',

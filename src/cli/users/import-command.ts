@@ -92,9 +92,10 @@ const readIfPresent = (path: string): string | undefined =>
   systemEffects.files.status(path) && readPublicText(path, systemEffects.files);
 
 /**
- * A node stops updating its copy of replicated users once that is edited, so the copy can hold what
- * was revoked since, and lack what was added. A copy that an editor had open meanwhile is betrayed
- * only by a token that it restores.
+ * Refuses a file that would undo changes by accident. Each node keeps a copy of the replicated
+ * users in its auth file, but stops updating it once someone has edited it. That copy can then hold
+ * what has since been revoked, and lack what has been added. A file that an editor had open during
+ * a change is recognized only if it would restore a token.
  *
  * @param current the users in force, as the text of an auth file
  * @throws CodedError `safety_check`

@@ -39,7 +39,10 @@ export interface UserStore {
   replace(users: Users): Promise<void>;
 }
 
-/** Of several concurrent commands, at least one succeeds per attempt. */
+/**
+ * How often an edit is tried if other commands change the users meanwhile. In each round at least
+ * one command succeeds, so this many can run at once.
+ */
 const attemptsMax = 50;
 
 /** @throws CodedError `unreachable` if the users are replicated and the node is not running */

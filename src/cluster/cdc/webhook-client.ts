@@ -100,7 +100,7 @@ export class WebhookClient {
   readonly #files: FileSystem;
   readonly #wallMs: () => number;
   #credentials: Credentials;
-  /** That of the last request, which a reload must not interrupt. */
+  /** The agent of the last request. A reload of the credentials must not interrupt that request. */
   #agentInUse: Agent | undefined;
 
   /** Reads keys. @throws CodedError `config_invalid`, `file_permissions` */

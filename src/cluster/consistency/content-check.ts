@@ -35,7 +35,7 @@ export interface ContentCheckOptions {
   readonly witnesses: Witnesses;
   /** Stores the time of the last check. */
   readonly quarantine: Quarantine;
-  /** Of this node, or on the leader of any member, as far as heartbeats show. */
+  /** Every node knows this about itself. The leader also learns it of others, from heartbeats. */
   readonly isUnverified: (name: string) => boolean;
   readonly effects: NodeEffects;
   readonly log: Logger;
@@ -83,7 +83,7 @@ export class ContentCheck {
   error = '';
   readonly #options: ContentCheckOptions;
   #running: Promise<void> | undefined;
-  /** Of `maybeConfirmCopies`. */
+  /** The backoff of `maybeConfirmCopies`: its failures in a row, and the earliest next attempt. */
   #retry = { failures: 0, atMs: 0 };
   /** A check up to this entry may have read data that a repair has since replaced. */
   #repairIndex = 0;

@@ -4,7 +4,7 @@
 import * as Type from 'typebox';
 import { count } from '#base/json/shapes.ts';
 
-/** Of each kind. Only the newest are kept. */
+/** The limit for each list of records. Only the newest are kept. */
 export const recordsMax = 1024;
 
 const name = Type.String({ maxLength: 256 });

@@ -79,7 +79,10 @@ export const refuseUnlistedNames = (text: string): Refusal | undefined => {
 // To sort by rank, FTS5 prepares a query of its own, which calls any function that the rank names,
 // as in `rank MATCH 'name(1)'`. That name is a value, so no authorizer sees the call.
 
-/** Those that FTS5 could call. It passes at least one argument. */
+/**
+ * The unlisted functions of extensions that FTS5 could call as a rank. It passes at least one
+ * argument, so a function without arguments is safe.
+ */
 const unlistedRankFunctions = () =>
   loadedLibraries().operator.flatMap(({ extension, functions }) =>
     functions.filter(

@@ -1,6 +1,8 @@
-// Gives a loaded script its one meaning, whether it then runs as a write, on a copy of the database
-// or in steps. That is its meaning on one connection of SQLite, with one difference for the files
-// of Cloudflare D1: outside a transaction, `defer_foreign_keys` lasts until it is turned off.
+// Interprets a loaded script, so that it means the same whether it then runs as one write, on a
+// copy of the database or in steps. It means what it would on one connection of SQLite.
+//
+// There is one exception, for the exports of Cloudflare D1. If `defer_foreign_keys` is turned on
+// outside a transaction, it stays on until it is turned off. This is called a lasting deferral.
 
 import { isPragmaOn, type Pragma } from '#db/sql/pragmas.ts';
 import { parseUserText } from '#db/sql/statement-text.ts';
@@ -24,9 +26,12 @@ export interface ScriptState {
   readonly pragmas: Readonly<Record<string, string>>;
   /** The script's open transaction and savepoints, outermost first. */
   readonly levels: readonly (Control & { readonly text: string })[];
-  /** Until when `defer_foreign_keys` is on. */
+  /**
+   * Until when `defer_foreign_keys` is on: the end of the transaction, or the pragma that turns it
+   * off (`lasting`).
+   */
   readonly deferral: 'off' | 'transaction' | 'lasting';
-  /** A transaction that the script has not written is open, and holds a lasting deferral. */
+  /** The interpreter has begun a transaction of its own, to keep a lasting deferral in effect. */
   readonly isWrapped: boolean;
 }
 
@@ -35,7 +40,7 @@ export interface InterpretedStatement {
   readonly source: ScriptStatement;
   /** `control` only changes the state. `skip` does nothing. */
   readonly action: ScriptAction | { readonly kind: 'control' };
-  /** What has its effect in plain SQLite. Each is one statement. */
+  /** The statements that have the same effect in plain SQLite. There may be none, or several. */
   readonly texts: readonly string[];
   readonly before: ScriptState;
   readonly after: ScriptState;
@@ -99,7 +104,10 @@ class Interpreter {
   #hasCounters = false;
   /** The line of a `foreign_keys` that SQLite ignores, although it asks for a change. */
   #ignoredKeysLine: number | undefined;
-  /** A write runs within one transaction, so there COMMIT does not turn a deferral off. */
+  /**
+   * SQLite's own deferral may still be on. A script that runs as one write is inside the writer's
+   * transaction, so the script's COMMIT does not turn the pragma off.
+   */
   #mayStillDefer = false;
 
   constructor({ isDump, foreignKeys }: ScriptContext) {
@@ -143,7 +151,10 @@ class Interpreter {
     return action;
   }
 
-  /** A misplaced pragma is refused only here, where it would begin to matter. */
+  /**
+   * Call it before a statement that writes. A pragma that cannot take effect is refused only here,
+   * because it is harmless unless a write follows.
+   */
   #prepareWrite(line: number): void {
     if (this.#ignoredKeysLine !== undefined)
       throw scriptError(this.#ignoredKeysLine, ignoredKeysReason, 'statement_refused');
@@ -191,7 +202,8 @@ class Interpreter {
       this.#mayStillDefer = isOn;
       this.#change({ deferral: isOn ? 'transaction' : 'off' });
     } else if (!isOn) {
-      // The pragma itself would make SQLite forget the violations so far. COMMIT checks them.
+      // Running `defer_foreign_keys=OFF` would make SQLite forget the violations so far. Committing
+      // the interpreter's transaction checks them instead.
       if (levels.length === 0) this.#unwrap();
       this.#change({ deferral: 'off' });
     } else if (levels.length === 0) this.#change({ deferral: 'lasting' });
@@ -232,7 +244,9 @@ class Interpreter {
   }
 }
 
-/** Matches the keywords of transaction control, in which a quoted name is empty. */
+/**
+ * Matches `leadingKeywords` of valid transaction control. There, a quoted name is an empty word.
+ */
 const controlPattern =
   /^(?:(?:BEGIN(?: DEFERRED| IMMEDIATE| EXCLUSIVE)?|COMMIT|END|ROLLBACK)(?: TRANSACTION(?: (?!TO$)\S*)?)?|(?:SAVEPOINT|(?:RELEASE|ROLLBACK(?: TRANSACTION)? TO)(?: SAVEPOINT)?) \S*)$/;
 

@@ -121,8 +121,9 @@ const needsLiterals = (text: string): boolean => {
 };
 
 /**
- * False if a parameter has replaced what must be a literal, as in `CAST(a AS VARCHAR(20))`. The
- * engine has no tables, so it finds only errors of syntax, and would miss that of `likelihood()`.
+ * Whether a text is still valid after its literals have become parameters. `CAST(a AS VARCHAR(?))`
+ * is not. The engine has no tables, so it finds only syntax errors. `likelihood()` also needs a
+ * literal, but SQLite checks that later, so the function is recognized by its name.
  */
 const allowsParameters = (engine: Engine, text: string): boolean => {
   if (/\blikelihood\b/i.test(text)) return false;
@@ -144,8 +145,10 @@ const nullsFor = (text: string): readonly Value[] =>
   /[?:@$]/.test(text) ? (parseUserText(text).statements[0]?.parameters.map(() => null) ?? []) : [];
 
 /**
- * The whole write is one transaction, so the script's own only check deferred keys, unless it also
- * rolls back. They are left out, because the authorizer would examine every text again after each.
+ * The statements to send for a script. The whole write is one transaction, so the script's own
+ * BEGIN and COMMIT matter only as points at which deferred foreign keys are checked. They are
+ * replaced by `keyCheck` where a key may be deferred, and otherwise dropped, because after each the
+ * authorizer would examine every text again. A script with ROLLBACK or SAVEPOINT keeps them.
  */
 function* statementsOfWrite(
   script: readonly ScriptStatement[],

@@ -222,7 +222,7 @@ const signOf = (text: string, tokens: readonly Token[], at: number): Token | und
   return isMinus && precedesOperand(text, tokens[at - 2]) ? sign : undefined;
 };
 
-/** Nor would it know that of `+?` or `-(?)`. */
+/** Whether a unary sign precedes the token. The planner cannot evaluate `+?` or `-(?)` either. */
 const followsSign = (text: string, tokens: readonly Token[], at: number): boolean => {
   let before = at - 1;
   while (tokens[before]?.kind === 'open') before -= 1;

@@ -186,7 +186,8 @@ export class Listener {
       socket.destroy();
       return;
     }
-    // By default, Node.js gives up after ten seconds without an answer, which a short outage lasts.
+    // With its defaults, Node.js closes a connection after ten seconds of unanswered probes, which
+    // even a short network outage would exceed.
     socket.setKeepAlive({
       enable: true,
       initialDelay: tcpKeepAliveMs,
@@ -258,7 +259,8 @@ const createHttpsServer = (
     headersTimeout: headersTimeoutMs,
     // Only an upper bound: plugins/bodies.ts enforces a minimum rate.
     requestTimeout: loadBodyMsMax,
-    // Node.js advertises the first, and closes an idle connection after the sum.
+    // Node.js sends `keepAliveTimeout` in the header Keep-Alive, but closes an idle connection only
+    // after `keepAliveTimeoutBuffer` more.
     keepAliveTimeout: keepAliveAdvertisedMs,
     keepAliveTimeoutBuffer: keepAliveTimeoutMs - keepAliveAdvertisedMs,
     connectionsCheckingInterval: connectionCheckMs,

@@ -5,11 +5,14 @@ import type { Clock } from '#base/io/clock.ts';
 import { StallCounter } from '#base/io/stall-counter.ts';
 import type { Alarms } from '#base/telemetry/alarms.ts';
 
-/** How long a fault must stay away. Exits that are further apart are no series either. */
+/**
+ * A fault is over once it has not recurred for this long. Exits that are further apart than this do
+ * not form a series.
+ */
 const recoveryMs = 60_000;
 /** A series of this many exits is a fault. */
 const exitsMin = 3;
-/** So are this many ticks without any server. A restart takes one. */
+/** This many ticks without any API server are a fault. A restart takes one tick. */
 const absentTicksMax = 4;
 
 const alarmMessage =

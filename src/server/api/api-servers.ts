@@ -148,7 +148,8 @@ export class ApiServers {
     const server =
       this.#running.find(({ number }) => number === holder?.apiServer) ??
       this.#running[this.#next % this.#running.length];
-    // A server that closes exits as soon as it is idle, which would leave the outcome unknown.
+    // A closing server exits as soon as it is idle, perhaps with this request in its pipe. The
+    // sender could then not tell whether it ran, whereas a declined request is safe to send again.
     if (server === undefined || server.channel.isCongested || this.#phase === 'closing')
       return 'declined';
     return server.calls.serveForwarded(request).catch(() => 'lost' as const);

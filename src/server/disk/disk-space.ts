@@ -14,7 +14,7 @@ const mib = 1024 * 1024;
 const lowBytesMax = 1024 * mib;
 const lowShare = 0.1;
 
-/** That threshold for a disk. The rules in config/prometheus repeat the formula. */
+/** The free bytes below which a disk is low. The rules in config/prometheus repeat the formula. */
 export const lowBytesOf = ({ totalBytes }: FileSystemSpace): number =>
   Math.floor(Math.min(lowBytesMax, totalBytes * lowShare));
 

@@ -33,7 +33,10 @@ export const mergeRights = (username: string, versions: RightsVersions): Rights 
   );
 };
 
-/** Those that both allow, and those that are new in the values. */
+/**
+ * The permissions that both the values and the auth file allow, and those that were added to the
+ * values since the last run. A permission that was revoked in the file thus stays revoked.
+ */
 const mergePermissions = ({ wanted, current, applied = wanted }: RightsVersions): string[] => {
   const allows = (rights: Rights, name: string): boolean =>
     permissionsOf(rights).some((held) => held === name || held === 'all');

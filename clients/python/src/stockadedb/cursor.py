@@ -8,18 +8,13 @@ import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
+from .batches import batches_of
 from .errors import RetryableError, error_from
 from .session import Session, is_control
-from .statement import Json, Parameters, Statement, split_script
+from .statement import Parameters, Statement, split_script
 
 if TYPE_CHECKING:
     from .connection import Connection
-
-#: A batch ends at one of these, which are well within the server's limits on a request.
-_BATCH_STATEMENTS_MAX = 500
-_BATCH_CHARACTERS_MAX = 1_000_000
-
-_Step = tuple[Statement, Json]
 
 
 class Cursor:
@@ -61,7 +56,8 @@ class Cursor:
                 raise sqlite3.ProgrammingError("executemany() can only execute DML statements.")
             count = 0
             with self._implicit_transaction(session, statement), _several_requests(session):
-                for batch in _batches((statement, statement.bind(one)) for one in parameters):
+                steps = ((statement, statement.bind(one)) for one in parameters)
+                for batch in batches_of(steps, session.in_transaction):
                     count += sum(result["affected_row_count"] for result in session.run(batch))
             self.rowcount = count if statement.changes_rows else -1
         return self
@@ -76,7 +72,8 @@ class Cursor:
                     for statement in group:
                         session.control(statement)
                 else:
-                    for batch in _batches((one, {"sql": one.text}) for one in group):
+                    steps = ((one, {"sql": one.text}) for one in group)
+                    for batch in batches_of(steps, session.in_transaction):
                         session.run(batch)
         return self
 
@@ -152,25 +149,6 @@ def _several_requests(session: Session) -> Iterator[None]:
             raise
         message = "The call failed after its earlier statements were committed"
         raise error_from("PARTLY_APPLIED", message) from error
-
-
-def _batches(steps: Iterable[_Step]) -> Iterator[list[_Step]]:
-    batch: list[_Step] = []
-    characters = 0
-    try:
-        for step in steps:
-            batch.append(step)
-            characters += len(str(step[1]))
-            if len(batch) == _BATCH_STATEMENTS_MAX or characters > _BATCH_CHARACTERS_MAX:
-                yield batch
-                batch, characters = [], 0
-    except Exception:
-        # As in `sqlite3`, the statements before a bad parameter take effect.
-        if batch:
-            yield batch
-        raise
-    if batch:
-        yield batch
 
 
 class Row(Sequence[Any]):

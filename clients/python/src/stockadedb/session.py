@@ -9,6 +9,7 @@ import re
 import sqlite3
 from dataclasses import dataclass, field
 
+from .batches import Step, chain, chain_response
 from .cluster import Cluster, Purpose
 from .errors import (
     OutcomeUnknownError,
@@ -119,12 +120,12 @@ class Session:
         else:
             raise _sql_error(f"syntax error in {statement.verb}")
 
-    def run(self, steps: list[tuple[Statement, Json]]) -> list[Json]:
+    def run(self, steps: list[Step]) -> list[Json]:
         """Runs bound statements in one request, up to the first error. Returns their results."""
         transaction = self._transaction
         has_written = transaction is not None and transaction.has_written
         for statement, _ in steps:
-            if statement.reads_counters and not has_written:
+            if not has_written and statement.reads_counters:
                 raise sqlite3.NotSupportedError(
                     "last_insert_rowid() and changes() work only after a write of the same "
                     "transaction; use the cursor's lastrowid and rowcount"
@@ -135,12 +136,12 @@ class Session:
             transaction.has_written = has_written
             return self._run_in_transaction(transaction, bound)
         is_read = all(statement.verb in _READ_VERBS for statement, _ in steps)
-        requests = [_chain([*self._pragma_steps(), *bound]), _CLOSE]
+        requests = [*chain([*self._pragma_steps(), *bound]), _CLOSE]
         response = self._call("read" if is_read else "write", None, requests)
         self.commit_count += not is_read
         self._end()
         try:
-            return self._results_of(response["results"][0])[-len(bound) :]
+            return self._results_of(chain_response(response["results"]))[-len(bound) :]
         except ResultLostError as error:
             # The error has skipped the later statements, which an earlier attempt may have run.
             raise (error if len(bound) == 1 else outcome_unknown(error)) from None
@@ -158,11 +159,12 @@ class Session:
         mode = {"type": "get_autocommit"}
         is_open = bool(transaction.baton or transaction.failure)
         if is_open:
-            batch, state = self._continue(transaction, "step", [_chain(steps), mode])
+            responses = self._continue(transaction, "step", [*chain(steps), mode])
+            batch, state = chain_response(responses), responses[-1]
         else:
             opening = [*self._pragma_steps(), {"sql": transaction.begin}]
-            response = self._call("begin", None, [_chain(opening + steps), mode])
-            batch, state = response["results"]
+            response = self._call("begin", None, [*chain(opening + steps), mode])
+            batch, state = chain_response(response["results"]), response["results"][-1]
             # BEGIN has a result if it has succeeded.
             is_open = "error" not in batch and _batch_of(batch)["step_results"][len(opening) - 1]
             transaction.baton = response["baton"] if is_open else None
@@ -222,7 +224,7 @@ class Session:
     def _set_pragma(self, name: str, statement: Statement) -> None:
         if self._transaction is None:
             # The server checks that the user may set it, and refuses one that nothing follows.
-            batch = _chain([statement.bind(), {"sql": "SELECT 1"}])
+            [batch] = chain([statement.bind(), {"sql": "SELECT 1"}])
             self._results_of(self._call("read", None, [batch, _CLOSE])["results"][0])
         elif name == "FOREIGN_KEYS":
             # As in SQLite, this one does nothing inside a transaction.
@@ -268,15 +270,6 @@ def _check_baton(transaction: _Transaction) -> None:
 
 def _execute(sql: str) -> Json:
     return {"type": "execute", "stmt": {"sql": sql}}
-
-
-def _chain(statements: list[Json]) -> Json:
-    """A batch in which each statement runs only if the one before it has succeeded."""
-    steps = [
-        {"stmt": statement, "condition": {"type": "ok", "step": at - 1} if at else None}
-        for at, statement in enumerate(statements)
-    ]
-    return {"type": "batch", "batch": {"steps": steps}}
 
 
 def _batch_of(response: Json) -> Json:

@@ -17,6 +17,7 @@ import {
 } from '#cli/atomic-directory.ts';
 import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { JoinResponse } from '#cluster/join/join-messages.ts';
+import { deniesMember } from '#cluster/membership/denied-members.ts';
 import { readForeignKeysSetting } from '#config/config.ts';
 import {
   formatMemberList,
@@ -30,7 +31,6 @@ import {
 } from '#config/data-directory/node-files.ts';
 import { decodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { newPrivateKey } from '#security/tls/build-certificate.ts';
-import { trustedVotersOf } from '#security/tls/deny-list.ts';
 import {
   checkHttpsMaterial,
   checkPeerMaterial,
@@ -127,7 +127,12 @@ export const completeJoiningDirectory = (
       const identity = readDirectoryIdentity(directory.data, effects.files);
       writeIdentity(directory.data, { ...identity, isSwitched: true }, effects);
     }
-    const voters = trustedVotersOf(record);
+    // A member that runs 1.6 leaves it to this node to apply the deny list.
+    const voters = record.members.filter(
+      (member) =>
+        member.readReplica !== true &&
+        !record.denied.some((denial) => deniesMember(denial, member)),
+    );
     write(join(directory.data, seedsFileName), formatMemberList(voters));
     const foreignKeys = readForeignKeysSetting(response.clusterRecord);
     const ownConfig = formatMemberConfig('stockade join', joiningNode.name, addresses, foreignKeys);

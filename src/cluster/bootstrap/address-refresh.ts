@@ -51,7 +51,7 @@ export class AddressRefresh {
   respond(contact: Contact): Introduction {
     const refusal = this.#checkMember(contact);
     const needsSeeds = refusal === undefined && contact.introduction.stage === 'forming';
-    const seen = needsSeeds ? listVoters(this.#context.members.latest.record) : [];
+    const seen = needsSeeds ? listVoters(this.#context.members.trusted) : [];
     return { ...this.#introduction(refusal), seen };
   }
 

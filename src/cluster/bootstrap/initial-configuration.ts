@@ -113,9 +113,12 @@ const checkExistingCluster = (
   others: readonly LocatedContact[],
 ): Decision | undefined => {
   const members = others.filter(({ introduction }) => introduction.stage === 'member');
-  const acceptingMember = members.find(({ introduction }) => introduction.nonMemberReason === '');
+  const accepting = members.filter(({ introduction }) => introduction.nonMemberReason === '');
+  const [acceptingMember] = accepting;
   if (acceptingMember !== undefined) {
-    const seeds = seedsOf(self, others, acceptingMember);
+    const seeds = seedsOf(others, accepting).filter(({ name }) => name !== self.name);
+    if (seeds.length === 0)
+      return wait('the members agree on no voter that this node may trust; stop any denied node');
     return { kind: 'follow', by: acceptingMember.name, seeds };
   }
   const [member] = members;
@@ -127,20 +130,22 @@ const checkExistingCluster = (
 };
 
 /**
- * The nodes that have responded, and the other voters that `member` lists. One that is unreachable
- * just now may need this node's vote before any leader has sent it the cluster record.
+ * The voters that all these members list. A denied node still responds, and lists itself, but the
+ * others leave it out. A voter that is unreachable just now counts, because it may need this
+ * node's vote before any leader has sent the cluster record. Without a list, all that responded.
  */
 const seedsOf = (
-  self: InitialMember,
   others: readonly Contact[],
-  member: Contact,
+  members: readonly Contact[],
 ): readonly InitialMember[] => {
   const reached = others.map(initialMemberOf);
-  const reachedNames = new Set([self, ...reached].map(({ name }) => name));
-  const unreached = member.introduction.seen.filter(
-    ({ name }) => isNodeName(name) && !reachedNames.has(name),
-  );
-  return [...reached, ...unreached];
+  const lists = members.map(({ introduction }) => introduction.seen);
+  const [first = reached, ...rest] = lists.filter((list) => list.length > 0);
+  const isSame = (voter: InitialMember) => (other: InitialMember) =>
+    other.name === voter.name && other.storeId === voter.storeId;
+  return first
+    .filter((voter) => isNodeName(voter.name) && rest.every((list) => list.some(isSame(voter))))
+    .map((voter) => ({ ...voter, ...reached.find(isSame(voter)), keyPin: voter.keyPin }));
 };
 
 const checkExpectedCount = (

@@ -9,8 +9,7 @@ import { hexDigits } from '#base/json/shapes.ts';
 import { pinOf } from '#cluster/peers/own-key.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
-import type { ClusterRecord } from '#protocol/member.ts';
-import { trustedVotersOf } from '#security/tls/deny-list.ts';
+import type { MemberRecord } from '#protocol/member.ts';
 import type { PeerMaterial } from '#security/tls/tls-options.ts';
 
 const formatVersion = 1;
@@ -104,9 +103,10 @@ const hasValidAddresses = ({ peerAddress, apiUrl }: Introduction | InitialMember
 const isInitialMember = (member: unknown): member is InitialMember =>
   matches(initialMember, member) && hasValidAddresses(member);
 
-/** The voters that a new node may trust, as far as an introduction can list them. */
-export const listVoters = (record: ClusterRecord): readonly InitialMember[] =>
-  trustedVotersOf(record)
+/** The voters among `Members.trusted`, as far as an introduction can list them. */
+export const listVoters = (trusted: readonly MemberRecord[]): readonly InitialMember[] =>
+  trusted
+    .filter(({ readReplica }) => readReplica !== true)
     .map(({ name, storeId, keyPin, peerAddress, apiUrl }) => ({
       name,
       storeId,

@@ -253,12 +253,17 @@ export class Admission {
     };
   }
 
-  /** The cluster record for a new member. A read replica never leads: it gets no settings. */
+  /**
+   * The cluster record for a new member, which trusts every voter in it. Only this node knows which
+   * certificates they present, so it applies the deny list. A read replica gets no settings.
+   */
   async #recordFor(name: string): Promise<Buffer> {
     const { members, settings } = this.#context;
     const isVoter = members.record(name)?.readReplica !== true;
     const joinSettings = isVoter ? JSON.stringify(await settings()) : '';
-    return encodeClusterRecord({ ...members.committed, users: '', joinSettings });
+    const trusted = members.committed.members.filter((member) => !members.isDenied(member));
+    const changed = { members: trusted, denied: [], users: '', joinSettings };
+    return encodeClusterRecord({ ...members.committed, ...changed });
   }
 
   /** Returns the public key of the grant that signed the request for this connection. */

@@ -10,6 +10,7 @@ import type { Entry, LogIndex } from '#raft/types.ts';
 import { ClusterRecords, type LoggedRecord } from '#replication/cluster-records.ts';
 import type { Admission, PeerIdentity, PeerKey } from '#replication/transport/transport.ts';
 import { type CertificateId, findDenial } from '#security/tls/deny-list.ts';
+import { deniesMember, isNameDenied } from './denied-members.ts';
 
 /**
  * The role of a peer that has a valid certificate, from the cluster record and the peer's key.
@@ -60,6 +61,9 @@ export class Members extends EventEmitter<MemberEvents> {
   /** What each member announced when it last connected. */
   readonly #abilities = new Map<string, readonly Ability[]>();
 
+  /** The certificate with which each member was last admitted. It outlasts the connection. */
+  readonly #lastCertificates = new Map<string, CertificateId & Pick<PeerKey, 'keyPin'>>();
+
   /** `term` returns the current Raft term, which shows whether the cluster was recovered. */
   constructor(self: NodeName, records: ClusterRecords, term: () => number) {
     super();
@@ -95,6 +99,24 @@ export class Members extends EventEmitter<MemberEvents> {
     const subject = denial.name === '' ? `certificate ${denial.serial}` : `node ${denial.name}`;
     const reason = denial.reason === '' ? '' : ` (${denial.reason})`;
     return `denied: ${subject} is on the deny-list of this cluster${reason}; to allow it again, run: stockade deny --lift`;
+  }
+
+  /** The certificate that a member has last presented, if it has the recorded key. Else none. */
+  lastCertificatesOf(name: string): readonly CertificateId[] {
+    const last = this.#lastCertificates.get(name);
+    return last !== undefined && last.keyPin === this.record(name)?.keyPin ? [last] : [];
+  }
+
+  /** Whether this node would refuse a member. For this node itself, only the name counts. */
+  isDenied(member: MemberRecord, { denied } = this.committed): boolean {
+    if (member.name === this.#self) return isNameDenied(denied, member.name);
+    const certificates = this.lastCertificatesOf(member.name);
+    return denied.some((denial) => deniesMember(denial, member, certificates));
+  }
+
+  /** The members to name to a node that may lack the deny list, and so cannot refuse the others. */
+  get trusted(): readonly MemberRecord[] {
+    return this.all.filter((member) => !this.isDenied(member, this.latest.record));
   }
 
   /** The record in the log's newest configuration entry. */
@@ -226,7 +248,11 @@ export class Members extends EventEmitter<MemberEvents> {
     if (denial !== undefined) return { kind: 'refused', reason: denial };
     const reason = this.#identityProblem(peer)?.reason;
     if (reason !== undefined) return { kind: 'refused', reason };
-    if (this.#findRecord(peer.name) !== undefined) this.#admittedStoreIds.set(peer, peer.storeId);
+    if (this.#findRecord(peer.name) !== undefined) {
+      const { name, storeId, keyPin, serial, issuer } = peer;
+      this.#admittedStoreIds.set(peer, storeId);
+      this.#lastCertificates.set(name, { keyPin, serial, issuer });
+    }
     return { kind: 'admitted' };
   }
 

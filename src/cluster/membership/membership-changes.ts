@@ -323,13 +323,15 @@ export class MembershipChanges {
   }
 
   get #view(): LeaderView {
-    const { self, transport, material } = this.#options;
+    const { self, members, transport, material } = this.#options;
     const ownCertificates = () => [certificateIdOf(new X509Certificate(material().certificate))];
     return {
       self,
       voters: this.voterStatus,
       certificatesOf: (name) =>
-        name === self ? ownCertificates() : transport.certificatesOf(name),
+        name === self
+          ? ownCertificates()
+          : [...transport.certificatesOf(name), ...members.lastCertificatesOf(name)],
     };
   }
 

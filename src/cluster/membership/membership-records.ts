@@ -18,6 +18,7 @@ import {
   userDenialName,
 } from '#protocol/member.ts';
 import { removedUsers, userNamesIn, usersDigest } from '#security/auth/auth-file.ts';
+import { isNameDenied } from './denied-members.ts';
 
 /**
  * Grants are kept this long after expiry, so that errors can distinguish them from unknown ones.
@@ -101,7 +102,7 @@ export const withMember = (
   if (grant.name !== name) {
     throw permissionDenied(`the token is for ${grant.name}, not for ${name}`, newTokenHint);
   }
-  if (record.denied.some((denial) => denial.name === name)) {
+  if (isNameDenied(record.denied, name)) {
     throw permissionDenied(
       `${name} is denied in this cluster`,
       `To allow it again, run: stockade deny --lift ${name}`,

@@ -3,7 +3,8 @@
 import { CodedError } from '#base/errors.ts';
 import type { ClusterRecord, MemberRecord } from '#protocol/member.ts';
 import { majorityOf } from '#raft/quorum.ts';
-import { type CertificateId, isDeniedBy } from '#security/tls/deny-list.ts';
+import type { CertificateId } from '#security/tls/deny-list.ts';
+import { deniesMember } from './denied-members.ts';
 import type { DenyTarget } from './membership-records.ts';
 
 /** The voters, and those that are reachable, including the leader. */
@@ -73,38 +74,30 @@ export const reapProblem = (status: VoterStatus, name: string): string | undefin
 export interface LeaderView {
   readonly self: string;
   readonly voters: VoterStatus;
-  /** The certificates that a member, or this node, currently presents. Empty if disconnected. */
+  /** The certificates that a member, or this node, presents or has last presented, if known. */
   readonly certificatesOf: (name: string) => readonly CertificateId[];
 }
 
-const presentsDenied = (
-  denial: DenyTarget,
-  { name }: MemberRecord,
-  { certificatesOf }: LeaderView,
-): boolean => certificatesOf(name).some((certificateId) => isDeniedBy(denial, certificateId, name));
-
 /**
- * The member affected by a denial, if any. A certificate is matched by key pin if available, and
- * otherwise by the serial numbers on open connections.
+ * The member affected by a new denial, if any. Any certificate with its key counts, because the
+ * member may present that one on its next connection.
  */
 const affectedMember = (
   denial: DenyTarget,
   { members }: ClusterRecord,
   view: LeaderView,
 ): MemberRecord | undefined =>
-  members.find((member) =>
-    denial.name === ''
-      ? member.keyPin === denial.keyPin || presentsDenied(denial, member, view)
-      : member.name === denial.name,
+  members.find(
+    (member) =>
+      deniesMember(denial, member) ||
+      deniesMember(denial, member, view.certificatesOf(member.name)),
   );
 
-/** Members blocked by existing denials, excluding those that now present another certificate. */
-const blockedMembers = (record: ClusterRecord, view: LeaderView): readonly string[] =>
-  record.members
+/** Members blocked by existing denials. */
+const blockedMembers = ({ members, denied }: ClusterRecord, view: LeaderView): readonly string[] =>
+  members
     .filter((member) =>
-      record.denied.some(
-        (denial) => denial.name === member.name || presentsDenied(denial, member, view),
-      ),
+      denied.some((denial) => deniesMember(denial, member, view.certificatesOf(member.name))),
     )
     .map(({ name }) => name);
 

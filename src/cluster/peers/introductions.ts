@@ -27,7 +27,9 @@ export class Introductions {
   constructor(options: IntroductionsOptions) {
     this.#options = options;
     const { calls, members } = options;
-    calls.serve(peerCalls.introduce, () => members.all.map((one) => this.#withCurrentAddress(one)));
+    calls.serve(peerCalls.introduce, () =>
+      members.trusted.map((one) => this.#withCurrentAddress(one)),
+    );
   }
 
   /** Requests the member list from each connected voter. Rate limited. */

@@ -3,6 +3,7 @@
 
 import type { ConfiguredFiles } from '#base/configured-files/file-group.ts';
 import { CodedError, messageOf } from '#base/errors.ts';
+import { isNameDenied } from '#cluster/membership/denied-members.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { Peers } from '#cluster/peers/peers.ts';
@@ -94,7 +95,7 @@ export class RenewalRelay implements RenewalService {
   async #call(name: string, order: Order | undefined): Promise<Report> {
     const { self, members, peers } = this.#options;
     if (members.record(name) === undefined) throw new CodedError('not_found', 'it is not a member');
-    if (members.committed.denied.some((denial) => denial.name === name)) {
+    if (isNameDenied(members.committed.denied, name)) {
       throw new CodedError('permission_denied', 'it is denied');
     }
     if (name === self.name) return this.#respond(order);

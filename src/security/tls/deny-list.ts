@@ -1,12 +1,7 @@
 // Matches nodes and certificates against the replicated deny-list: by node name, by serial number,
 // or by user and time of issue. Peer connections and the API use the same rules.
 import type { X509Certificate } from 'node:crypto';
-import {
-  type ClusterRecord,
-  type DeniedRecord,
-  type MemberRecord,
-  userDenialName,
-} from '#protocol/member.ts';
+import { type DeniedRecord, userDenialName } from '#protocol/member.ts';
 import { backdateMs, builtInAuthorityOf } from './certificate.ts';
 
 /** The fields by which the deny-list identifies a certificate. */
@@ -65,17 +60,6 @@ export const isDeniedBy = (
   const matchesIssuer = denial.issuer === '' || denial.issuer === issuer;
   return matchesName || (matchesSerial && matchesIssuer);
 };
-
-/** The voters that a new node may trust. It cannot refuse a denied one before it has the list. */
-export const trustedVotersOf = ({
-  members,
-  denied,
-}: Pick<ClusterRecord, 'members' | 'denied'>): readonly MemberRecord[] =>
-  members.filter(
-    ({ name, keyPin, readReplica }) =>
-      readReplica !== true &&
-      !denied.some((denial) => denial.name === name || denial.keyPin === keyPin),
-  );
 
 /** The first entry that matches the node name or the certificate. */
 export const findDenial = (

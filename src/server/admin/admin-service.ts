@@ -213,12 +213,9 @@ const describeMembers = ({
   membership,
   peers,
 }: RaftNode): readonly AdminMember[] =>
-  members.all.map(({ name, readReplica, keyPin, peerAddress, apiUrl }) => {
+  members.all.map((member) => {
+    const { name, readReplica, keyPin, peerAddress, apiUrl } = member;
     const up = name === identity.name || peers.transport.isUp(name);
-    // A connected member has a new certificate, even if an old one with the same key is denied.
-    const denied = members.committed.denied.some(
-      (denial) => denial.name === name || (!up && denial.keyPin === keyPin),
-    );
     return {
       name,
       keyPin,
@@ -227,7 +224,7 @@ const describeMembers = ({
       role: membership.isVoter(name) ? 'voter' : readReplica === true ? 'read-replica' : 'learner',
       up,
       ...(up && { abilities: members.abilitiesOf(name) }),
-      ...(denied ? { denied } : {}),
+      ...(members.isDenied(member) && { denied: true }),
       ...(name === identity.name ? {} : membership.progressOf(name)),
     };
   });

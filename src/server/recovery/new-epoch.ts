@@ -4,11 +4,12 @@
 // nodes had are lost.
 
 import { CodedError } from '#base/errors.ts';
+import { deniesMember } from '#cluster/membership/denied-members.ts';
 import { withoutMember } from '#cluster/membership/membership-records.ts';
 import { epochOf, firstTermOf, recoveryTermAfter } from '#config/data-directory/epoch.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
-import type { ClusterRecord, DeniedRecord, MemberRecord } from '#protocol/member.ts';
+import type { ClusterRecord, DeniedRecord } from '#protocol/member.ts';
 import { type Entry, indexAfter } from '#raft/types.ts';
 import type { RecoveredLog } from '#replication/raft-log/durable-log.ts';
 import type { StoppedLog, StoppedNode } from './stopped-node.ts';
@@ -51,7 +52,10 @@ const survivorsRecord = (record: ClusterRecord, survivors: readonly Survivor[]):
     return { ...rest, ...role, peerAddress };
   });
   const voters = members.filter(({ name }) => byName.get(name)?.voter === true);
-  const denied = remaining.denied.filter((denial) => !deniesAny(voters, denial));
+  // Without certificates, so that every survivor gets the same result.
+  const denied = remaining.denied.filter(
+    (denial) => !voters.some((voter) => deniesMember(denial, voter)),
+  );
   // Grants for the old cluster are void.
   const next = { ...remaining, members, grants: [], denied };
   if (lost.length === 0) return next;
@@ -60,13 +64,6 @@ const survivorsRecord = (record: ClusterRecord, survivors: readonly Survivor[]):
   const { firstStoreId: _shared, ...own } = next;
   return own;
 };
-
-/** Uses only the record, so that every survivor gets the same result. */
-const deniesAny = (
-  members: readonly MemberRecord[],
-  { name, keyPin }: Pick<DeniedRecord, 'name' | 'keyPin'>,
-): boolean =>
-  members.some((member) => (name === '' ? member.keyPin === keyPin : member.name === name));
 
 /**
  * Plans the recovery of one survivor.

@@ -231,10 +231,26 @@ test('an introduction round-trips and malformed ones are rejected', () => {
   }
 });
 
-test("a member's list adds the voters that did not respond, and replaces none that did", () => {
-  const forged = { ...initialMember(2), keyPin: 'another pin' };
+test("a member's list names the voters and their keys, whether or not they responded", () => {
+  const impostor = { ...contact(2), keyPin: 'another pin' };
   const invalid = { ...initialMember(5), name: 'not a name' };
-  const seen = [initialMember(1), forged, initialMember(3), initialMember(4), invalid];
-  const decision = decide(viewOf(3, [contact(1, { stage: 'member', seen }), contact(2)]));
+  const seen = [...[1, 2, 3, 4].map(initialMember), invalid];
+  const decision = decide(viewOf(3, [contact(1, { stage: 'member', seen }), impostor]));
   assert.deepEqual(decision, { kind: 'follow', by: 'n1', seeds: [1, 2, 4].map(initialMember) });
+});
+
+test('a new node does not trust a denied voter that responds, whatever that one lists', () => {
+  const listing = (at: number, ...voters: readonly number[]) =>
+    contact(at, { stage: 'member', seen: voters.map(initialMember) });
+  const honest = listing(1, 1, 2, 4);
+  for (const denied of [contact(3), listing(3), listing(3, 1, 2, 3, 4)]) {
+    for (const contacts of [
+      [honest, denied],
+      [denied, honest],
+    ]) {
+      const decision = decide(viewOf(4, contacts));
+      assert.deepEqual('seeds' in decision && decision.seeds, [1, 2].map(initialMember));
+    }
+  }
+  assert.match(reasonOf(viewOf(4, [listing(3, 3, 4), honest])), /^wait: .* stop any denied node/);
 });

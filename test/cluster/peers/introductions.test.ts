@@ -98,3 +98,16 @@ test('the response updates the addresses of disconnected members only', async ()
   assert.equal(staleMembers.addresses().get(nodeNameFrom('n4')), 'n4.lan:4002');
   assert.equal(addressChanges, 1);
 });
+
+test('a voter does not introduce a denied one', async () => {
+  const callsOf = createCallNetwork();
+  const [stale, current] = [membersOf('n1', ['n1', 'n2']), membersOf('n2', [])];
+  const members = ['n1', 'n2', 'n3', 'n4'].map(recordOf);
+  const denied = [{ name: 'n3', serial: '', issuer: '', deniedMs: 1, reason: '' }];
+  current.restart(logIndex(2), encodeClusterRecord({ ...noClusterRecord, members, denied }));
+  introductionsOf(callsOf, 'n2', current, []);
+  introductionsOf(callsOf, 'n1', stale, ['n2']).refresh();
+  await nextTurn();
+  const roleOf = (name: string) => stale.roleOf({ name: nodeNameFrom(name), keyPin: 'key' });
+  assert.deepEqual(['n3', 'n4'].map(roleOf), ['non-member', 'voter']);
+});

@@ -5,12 +5,7 @@ import { test } from 'node:test';
 import { nodeNameFrom } from '#base/identity/names.ts';
 import { parseCertificate } from '#certs-tool/pki/parse.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
-import {
-  canonicalSerial,
-  certificateIdOf,
-  findDenial,
-  trustedVotersOf,
-} from '#security/tls/deny-list.ts';
+import { canonicalSerial, certificateIdOf, findDenial } from '#security/tls/deny-list.ts';
 import { createAuthority, issueNode } from '#test/security/tls/test-pki.ts';
 import { cluster } from './hostile-certificates.ts';
 
@@ -56,17 +51,4 @@ test('serial numbers are normalized', () => {
   assert.equal(canonicalSerial('00:0a:b1'), 'AB1');
   assert.equal(canonicalSerial('ab1'), 'AB1');
   assert.equal(canonicalSerial('00'), '0');
-});
-
-test('a new node is told of no voter that is denied, by name or by certificate', () => {
-  const member = (name: string) => ({
-    name,
-    keyPin: name,
-    storeId: '',
-    peerAddress: '',
-    apiUrl: '',
-  });
-  const members = [...['n1', 'n2', 'n3'].map(member), { ...member('n4'), readReplica: true }];
-  const denied = [...denial({ name: 'n2' }), ...denial({ serial: '01', keyPin: 'n3' })];
-  assert.deepEqual(trustedVotersOf({ members, denied }), [member('n1')]);
 });

@@ -281,6 +281,12 @@ groups:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
           action: "Run `stockade status` on that node to see the message. Free disk space. See docs/guides/recovery.md#a-disk-is-full"
       - alert: StockadeAlarm
+        expr: stockade_alarm{alarm="files_missing"} == 1
+        labels: { severity: page, alarm: files_missing }
+        annotations:
+          summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
+          action: "Run `stockade status` on that node to see the message. Run `stockade backup` first, and restart no node before that. Then replace this node, or restore that backup if most nodes have the alarm. See docs/guides/recovery.md#files-were-deleted"
+      - alert: StockadeAlarm
         expr: stockade_alarm{alarm="quota_exceeded"} == 1
         labels: { severity: page, alarm: quota_exceeded }
         annotations:
@@ -522,7 +528,7 @@ groups:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
           action: "Run `stockade status` on that node to see the message. Apply the edited auth file, or delete it to discard the edit. See docs/guides/users.md#replicated-users"
       - alert: StockadeAlarm
-        expr: stockade_alarm{alarm!~"apply_stalled|apply_blocked|log_stalled|writes_stalled|link_stalled|disk_full|quota_exceeded|readers_failed|api_failed|outcomes_differ|content_differs|history_lost|impossible_term|archive_failed|archive_unknown|archive_forked|rebuild_failed|audit_failed|users_differ|disk_slow|memory_low|snapshot_failed|quarantined|values_unverified|removed|peer_outdated|clock_differs|certificate_expiring|renewal_failed|renewer_missing|handshakes_unbounded|token_expiring|issuer_unreachable|backup_failed|store_failed|backup_damaged|drill_failed|store_not_shared|cdc_failed|audit_changed|logging_failed|file_stalled|settings_differ|auth_file_ignored"} == 1
+        expr: stockade_alarm{alarm!~"apply_stalled|apply_blocked|log_stalled|writes_stalled|link_stalled|disk_full|files_missing|quota_exceeded|readers_failed|api_failed|outcomes_differ|content_differs|history_lost|impossible_term|archive_failed|archive_unknown|archive_forked|rebuild_failed|audit_failed|users_differ|disk_slow|memory_low|snapshot_failed|quarantined|values_unverified|removed|peer_outdated|clock_differs|certificate_expiring|renewal_failed|renewer_missing|handshakes_unbounded|token_expiring|issuer_unreachable|backup_failed|store_failed|backup_damaged|drill_failed|store_not_shared|cdc_failed|audit_changed|logging_failed|file_stalled|settings_differ|auth_file_ignored"} == 1
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"

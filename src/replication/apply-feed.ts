@@ -18,7 +18,7 @@ import { decodeProposal } from '#protocol/proposal.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, indexAfter, type LogIndex, logIndex } from '#raft/types.ts';
-import type { DurableLog } from '#replication/raft-log/durable-log.ts';
+import { type DurableLog, isMissingFileError } from '#replication/raft-log/durable-log.ts';
 import { ClusterClock } from './cluster-clock.ts';
 import type { ConfigurationStore } from './configuration-store.ts';
 import type { RaftDriver } from './raft-driver.ts';
@@ -470,6 +470,8 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
       this.#pump();
     });
     loading.catch((error: unknown) => {
+      // Nothing more can be applied, and the node keeps serving what it has.
+      if (isMissingFileError(error)) return;
       this.#isReadingLog = false;
       this.emit('error', error instanceof Error ? error : new Error(String(error)));
     });

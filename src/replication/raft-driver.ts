@@ -7,7 +7,7 @@ import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Alarm, ReadState, Ready, SnapshotRequest, SoftState } from '#raft/ready.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
-import type { DurableLog } from '#replication/raft-log/durable-log.ts';
+import { type DurableLog, isMissingFileError } from '#replication/raft-log/durable-log.ts';
 import type { Transport } from '#replication/transport/transport.ts';
 import type { LogEvents } from './consensus.ts';
 
@@ -183,7 +183,9 @@ export class RaftDriver extends EventEmitter<DriverEvents> {
           this.#raft.loaded(entries);
           this.emit('loaded');
         }),
-      (error: unknown) => this.#fail(error),
+      (error: unknown) => {
+        if (!isMissingFileError(error)) this.#fail(error);
+      },
     );
   }
 

@@ -23,7 +23,7 @@ export interface ClusterControlOptions
   extends ConnectedRaft,
     Omit<AddressRefreshContext, 'random' | 'members' | 'peers'>,
     Pick<RankWatchOptions, 'faults' | 'mayLead' | 'applyingMs'>,
-    Pick<DiskMonitorOptions, 'quota' | 'reusableBytes' | 'whenWritable'> {
+    Pick<DiskMonitorOptions, 'quota' | 'missingFiles' | 'reusableBytes' | 'whenWritable'> {
   readonly sequencer: LeadershipOptions['sequencer'] & DiskMonitorOptions['sequencer'];
   /** See `DiskLatency.tick`. */
   readonly isDatabaseSlow: () => boolean;

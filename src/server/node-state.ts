@@ -87,6 +87,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
     return {
       logStalled: disk.stalledTicks >= stallTicks,
       diskFull: disk.isFull,
+      filesMissing: disk.hasLostFiles,
       diskLow: disk.isLow,
       processStalled: writer.stalledTicks >= stallTicks || checker.isStalled || apiHealth.isStalled,
       apiFailing: apiHealth.isFailing,

@@ -45,6 +45,7 @@ import { WriterActivity } from '#replication/writer-activity.ts';
 import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import { ApiHealth } from '#server/api/api-health.ts';
 import { levelOf, Quota } from '#server/disk/disk-space.ts';
+import { MissingFiles } from '#server/disk/missing-files.ts';
 import { Rebuild } from '#server/recovery/rebuild.ts';
 import { VoterProfiles } from '#server/voters/voter-profiles.ts';
 import {
@@ -184,6 +185,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
       applyingMs,
       isDatabaseSlow: () => writer.hasSlowDisk,
       quota: new Quota({ bytesMax: config.db.quotaBytes, usedBytes, alarms }),
+      missingFiles: new MissingFiles({ files, directory, raftLog, supervisor, alarms }),
       reusableBytes: () => supervisor.current?.calls.reusableBytes(),
       whenWritable: (done) => whenWritable(directory, done),
     },

@@ -9,6 +9,7 @@ import {
   mkdirSync,
   mkdtempSync,
   openSync,
+  readdirSync,
   readFileSync,
   rmSync,
   writeFileSync,
@@ -274,6 +275,11 @@ if (minutes < flatMinutesMin) log(`growth is checked only from ${flatMinutesMin}
 else process.stdout.write(describeLimits(minutes));
 await soak(cluster).catch((error: unknown) => reportFinding(messageOf(error)));
 await cluster.stop();
+// No fault deletes a file. A restart clears this alarm, so only the logs would still show it.
+for (const name of readdirSync(directory).filter((one) => one.endsWith('.log'))) {
+  const line = /^.*"alarm":"files_missing".*$/m.exec(readFileSync(join(directory, name), 'utf8'));
+  if (line !== null) reportFinding(`${name}: ${line[0]}`);
+}
 const keep = values.keep || findings.length > 0;
 if (keep) cpSync(disk, `${disk}-copy`, { recursive: true, filter: (to) => !to.endsWith('.sock') });
 execFileSync('/bin/umount', ['-l', disk]);

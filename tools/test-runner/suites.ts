@@ -49,6 +49,7 @@ const timeSensitiveTests = [
   'e2e/lifecycle/drain',
   'e2e/membership/',
   'e2e/recovery/flipped-bit',
+  'e2e/recovery/missing-files',
   'e2e/recovery/poison',
   'e2e/recovery/quarantine',
   'e2e/recovery/stale-directory',

@@ -52,6 +52,12 @@ const table = {
     action: 'Free disk space.',
     guide: 'docs/guides/recovery.md#a-disk-is-full',
   },
+  files_missing: {
+    severity: 'page',
+    action:
+      'Run `stockade backup` first, and restart no node before that. Then replace this node, or restore that backup if most nodes have the alarm.',
+    guide: 'docs/guides/recovery.md#files-were-deleted',
+  },
   quota_exceeded: {
     severity: 'page',
     action: 'Delete rows, or raise `db.quotaBytes` on every node.',

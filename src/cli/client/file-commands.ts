@@ -11,9 +11,14 @@ const backup = clientCommand('backup')
   .argument('<FILE>', 'the file to write or replace, or - for standard output')
   .option('--gzip', 'compress the file')
   .option('--vacuum', 'omit free pages')
+  .option('--local', "ask no leader, and save this node's data, which may lack recent writes")
   .addHelpText('after', '\nExample: stockade backup before-upgrade.sqlite')
   .action((file, options) => {
-    const query = [options.gzip && 'compress', options.vacuum && 'vacuum']
+    const query = [
+      options.gzip && 'compress',
+      options.vacuum && 'vacuum',
+      options.local && 'noleader',
+    ]
       .filter(Boolean)
       .join('&');
     return withClient(options, (client) =>

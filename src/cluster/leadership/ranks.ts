@@ -19,6 +19,8 @@ const faultTable = {
   /** An append, or any write to the data directory, does not return. */
   logStalled: { rank: ranks.cannotVote, movesLeader: true },
   diskFull: { rank: ranks.cannotVote, movesLeader: true },
+  /** The database or the log was deleted, so the log is suspended. */
+  filesMissing: { rank: ranks.cannotVote, movesLeader: true },
   /** A vote is synced before it is sent, so an election would need several rounds. */
   syncOutlastsElection: { rank: ranks.cannotVote, movesLeader: false },
 

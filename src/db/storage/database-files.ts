@@ -69,7 +69,8 @@ export const writeCurrent = (directory: string, generation: string, effects: Fil
   writeFileAtomically({ path: join(directory, 'CURRENT'), content: `${generation}\n` }, effects);
 };
 
-const pathsOf = (directory: string, generation: string): DatabasePaths => {
+/** The paths of a generation in `directory`, whether or not they exist. */
+export const pathsOf = (directory: string, generation: string): DatabasePaths => {
   const database = join(directory, generation, 'state.sqlite');
   return { database, writeAheadLog: `${database}-wal` };
 };

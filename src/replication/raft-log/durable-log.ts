@@ -1,5 +1,6 @@
 // The interface of the durable log. A dedicated thread writes entries and hard state to segment
 // files, with one fdatasync per batch. The main thread never accesses the files.
+import { CodedError } from '#base/errors.ts';
 import type { LogTerms } from '#raft/term-ranges.ts';
 import type { Entry, HardState, LogIndex, Term } from '#raft/types.ts';
 
@@ -61,7 +62,7 @@ export interface DurableLog {
   /**
    * Reads durable or queued entries starting at `from`: at least one, then up to `bytesMax`. It may
    * return fewer than are available, and returns none if `from` is outside the log. Rejects with
-   * CodedError `log_damaged` if a record is corrupt.
+   * CodedError `log_damaged` if a record is corrupt, and as {@link isMissingFileError} describes.
    */
   read(from: LogIndex, bytesMax: number): Promise<readonly Entry[]>;
   /**
@@ -75,8 +76,17 @@ export interface DurableLog {
    * any file. Rejects with CodedError `disk_full`.
    */
   seal(): Promise<LogIndex>;
+  /**
+   * Has the thread look for deleted segments, and returns the path of one that the previous look
+   * found. The thread does not fail on such a file, but writes nothing more once it has needed it.
+   */
+  findMissingFile(): string | undefined;
   /** Pauses or resumes writing, to leave the remaining disk space to the database. */
   hold(held: boolean): void;
   /** Closes the log after queued appends are written. Does not wait if the disk is full. */
   close(): Promise<void>;
 }
+
+/** Whether a read failed on a deleted file. That is not fatal: `findMissingFile` reports it. */
+export const isMissingFileError = (error: unknown): boolean =>
+  error instanceof CodedError && error.code === 'data_directory_foreign';

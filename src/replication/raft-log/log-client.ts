@@ -52,6 +52,7 @@ export class LogClient implements DurableLog {
   #lastRequestId = 0;
   #isDiskFull = false;
   #held = false;
+  #missingFile: string | undefined;
   #failure: Error | undefined;
   #resolveClose: (() => void) | undefined;
   #closeSent = false;
@@ -109,6 +110,11 @@ export class LogClient implements DurableLog {
     return sealed.promise;
   }
 
+  findMissingFile(): string | undefined {
+    if (!this.#terminated) this.#post({ kind: 'check' });
+    return this.#missingFile;
+  }
+
   hold(held: boolean): void {
     this.#held = held;
     if (this.#failure !== undefined || this.#terminated) return;
@@ -145,6 +151,10 @@ export class LogClient implements DurableLog {
         break;
       case 'not-sealed':
         this.#seals.shift()?.reject(deserializeError(message.error));
+        break;
+      case 'checked':
+        this.#missingFile = message.path;
+        this.#closeWhenWritten();
         break;
       case 'failed':
         this.fail(deserializeError(message.error));
@@ -212,7 +222,8 @@ export class LogClient implements DurableLog {
   #closeWhenWritten(): void {
     if (this.#resolveClose === undefined) return;
     const isDrained = this.#inFlight.length === 0 && this.#queue.length === 0;
-    const isBlocked = this.#isDiskFull || (this.#held && this.#inFlight.length === 0);
+    const cannotWrite = this.#isDiskFull || this.#missingFile !== undefined;
+    const isBlocked = cannotWrite || (this.#held && this.#inFlight.length === 0);
     if (!(isDrained || isBlocked) || this.#closeSent) return;
     this.#closeSent = true;
     this.#post({ kind: 'close' });

@@ -2,9 +2,10 @@
 import { CodedError } from '#base/errors.ts';
 import { InvariantError, unreachable } from '#base/invariant.ts';
 import type { NodeEffects } from '#base/io/effects.ts';
+import { systemErrorCode } from '#base/io/file-system.ts';
 import type { Timers } from '#base/io/timers.ts';
 import type { Entry } from '#raft/types.ts';
-import type { DurableLogOptions } from './durable-log.ts';
+import { type DurableLogOptions, isMissingFileError } from './durable-log.ts';
 import { fullDiskRetryMs } from './limits.ts';
 import { encodeBatch } from './log-record.ts';
 import { SegmentedLog } from './segmented-log.ts';
@@ -31,6 +32,8 @@ export class LogService {
   /** Set while a batch waits for disk space. The main thread sends no other batch meanwhile. */
   #cancelRetry: (() => void) | undefined;
   #preparing = false;
+  /** A deleted file that the log has needed. Nothing is written afterwards. */
+  #missingFile: string | undefined;
 
   /** Opens the log and sends `opened`, or `failed`. */
   constructor(options: DurableLogOptions, effects: LogServiceEffects, send: SendFromLog) {
@@ -54,16 +57,19 @@ export class LogService {
     this.#catchFailure(() => {
       switch (message.kind) {
         case 'batch':
-          this.#write(log, message.payload);
+          if (this.#missingFile === undefined) this.#write(log, message.payload);
           break;
         case 'read':
           this.#read(log, message);
           break;
         case 'compact':
-          log.compact(message.index);
+          if (this.#missingFile === undefined) log.compact(message.index);
           break;
         case 'seal':
           this.#seal(log);
+          break;
+        case 'check':
+          this.#check(log);
           break;
         case 'close':
           this.#close();
@@ -92,9 +98,15 @@ export class LogService {
 
   #seal(log: SegmentedLog): void {
     try {
+      if (this.#missingFile !== undefined) throw missingFileError(this.#missingFile);
       this.#send({ kind: 'sealed', index: log.seal() }, []);
-    } catch (error) {
-      if (!(error instanceof CodedError && error.code === 'disk_full')) throw error;
+    } catch (thrown) {
+      const error = this.#noteMissingFile(thrown) ?? thrown;
+      if (
+        !isMissingFileError(error) &&
+        !(error instanceof CodedError && error.code === 'disk_full')
+      )
+        throw error;
       this.#send({ kind: 'not-sealed', error: serializeError(error) }, []);
     }
   }
@@ -106,9 +118,31 @@ export class LogService {
     try {
       const entries = encodeEntries(log.read(from, bytesMax));
       this.#send({ kind: 'entries', request, entries }, [entries.buffer]);
-    } catch (error) {
+    } catch (thrown) {
+      const error = this.#noteMissingFile(thrown) ?? thrown;
       this.#send({ kind: 'unreadable', request, error: serializeError(error) }, []);
     }
+  }
+
+  #check(log: SegmentedLog): void {
+    try {
+      this.#send({ kind: 'checked', path: this.#missingFile ?? log.findMissingFile() }, []);
+    } catch (error) {
+      // Any other error of a lookup proves nothing. A broken disk fails the next append.
+      if (systemErrorCode(error) === undefined) throw error;
+    }
+  }
+
+  /**
+   * Stops writing if an open log has failed on a deleted file, and then returns a coded error. The
+   * node must keep running, because it may hold the only copy of the data.
+   */
+  #noteMissingFile(error: unknown): CodedError | undefined {
+    if (this.#log === undefined || systemErrorCode(error) !== 'ENOENT') return undefined;
+    this.#missingFile ??= (error as NodeJS.ErrnoException).path ?? 'a file of the log';
+    this.#cancelRetry?.();
+    this.#send({ kind: 'checked', path: this.#missingFile }, []);
+    return missingFileError(this.#missingFile);
   }
 
   /** Does background work in slices, giving priority to incoming messages. */
@@ -118,7 +152,7 @@ export class LogService {
     this.#timers.whenIdle(() =>
       this.#catchFailure(() => {
         this.#preparing = false;
-        if (this.#log === undefined) return;
+        if (this.#log === undefined || this.#missingFile !== undefined) return;
         // Do not allocate a spare while a batch is waiting for space.
         const hasMore = log.reclaimSpace() || (this.#cancelRetry === undefined && log.prepare());
         if (hasMore) this.#prepareWhenIdle(log);
@@ -132,6 +166,7 @@ export class LogService {
       step();
     } catch (error) {
       if (error instanceof InvariantError) throw error;
+      if (this.#noteMissingFile(error) !== undefined) return;
       this.#close();
       this.#send({ kind: 'failed', error: serializeError(error) }, []);
     }
@@ -144,6 +179,9 @@ export class LogService {
     log?.close();
   }
 }
+
+const missingFileError = (path: string): CodedError =>
+  new CodedError('data_directory_foreign', `${path} is missing`);
 
 const encodeEntries = (entries: readonly Entry[]): Uint8Array<ArrayBuffer> =>
   toTransferable(encodeBatch(entries.map((entry) => ({ kind: 'entry', entry }))));

@@ -130,6 +130,14 @@ export class SegmentedLog {
     return this.#state.terms.lastIndex;
   }
 
+  /** The path of a segment that has been deleted, if any. Throws file system errors. */
+  findMissingFile(): string | undefined {
+    return this.#segments
+      .from(0)
+      .map(({ number }) => join(this.#options.directory, segmentNameOf(number)))
+      .find((path) => this.#effects.files.status(path) === undefined);
+  }
+
   /** Whether `prepare` or `reclaimSpace` has anything to do. */
   get hasBackgroundWork(): boolean {
     return this.#isSpareDue || !this.#compacted.isEmpty;

@@ -15,6 +15,7 @@ export type ToLogThread =
     }
   | { readonly kind: 'compact'; readonly index: LogIndex }
   | { readonly kind: 'seal' }
+  | { readonly kind: 'check' }
   | { readonly kind: 'close' };
 
 /** An error as plain data, for posting between threads. */
@@ -39,6 +40,8 @@ export type FromLogThread =
   | { readonly kind: 'unreadable'; readonly request: number; readonly error: SerializedError }
   | { readonly kind: 'sealed'; readonly index: LogIndex }
   | { readonly kind: 'not-sealed'; readonly error: SerializedError }
+  /** `path` is undefined if all files exist. */
+  | { readonly kind: 'checked'; readonly path: string | undefined }
   | { readonly kind: 'failed'; readonly error: SerializedError }
   | { readonly kind: 'closed' };
 

@@ -1,5 +1,6 @@
 // Reacts to a full or unresponsive disk: raises alarms and refuses writes. For a full one it also
 // suspends the log and frees the reserve file. Each measure is undone when the disk recovers.
+// Deleted files suspend the log too, until the node is restarted.
 // Whether a fault ends the leadership is decided in cluster/leadership/ranking.ts.
 
 import type { EventEmitter } from 'node:events';
@@ -43,6 +44,8 @@ export interface DiskMonitorOptions {
   readonly leadership: Pick<Leadership, 'isLeader'>;
   readonly followers: Pick<Followers, 'blockingFullVoters' | 'blockingLowVoters'>;
   readonly quota: Pick<Quota, 'poll' | 'writeRefusal'>;
+  /** See `MissingFiles.poll`. */
+  readonly missingFiles?: { poll(): boolean };
   /** The Raft log grows in steps of this size. */
   readonly segmentBytes: number;
   /** Size of the database's free pages. Undefined, or rejected, without a writer. */
@@ -67,8 +70,10 @@ const stallCauses = {
 
 const lowSpaceMessage = 'the disk of the leader has too little space left';
 
+const lostFilesMessage = 'files of the leader were deleted; see its alarm files_missing';
+
 const noQuorumMessage = (names: string): string =>
-  `the disks of ${names} are full or do not respond, and without them no write is committed`;
+  `the disks of ${names} are full or do not respond, or have lost files, and without them no write is committed`;
 
 const lowVotersMessage = (names: string): string =>
   `the disks of ${names} have too little space left, and without them no write is committed`;
@@ -76,6 +81,8 @@ const lowVotersMessage = (names: string): string =>
 const deletesNote = 'DELETE and DROP are still accepted';
 
 export class DiskMonitor {
+  /** The database or the log has been deleted. */
+  hasLostFiles = false;
   readonly #options: DiskMonitorOptions;
   readonly #watch: DiskWatch;
   readonly #reserve: ReserveFile;
@@ -141,11 +148,12 @@ export class DiskMonitor {
 
   /** Whether this node can append to its log. */
   get canAppend(): boolean {
-    return !this.isStalled && this.#watch.state.level !== 'critical';
+    return !this.isStalled && !this.hasLostFiles && this.#watch.state.level !== 'critical';
   }
 
   /** Why a write is refused, if it is. `frees`: the write can only free space. */
   writeRefusal(frees: boolean): BackendRefusal | undefined {
+    if (this.hasLostFiles) return refused('not_ready', lostFilesMessage);
     if (this.isFull) return refused('disk_full', lowSpaceMessage);
     if (this.#fullVoters !== '') return refused('disk_full', noQuorumMessage(this.#fullVoters));
     if (!frees && this.isLow) return refused('disk_full', `${lowSpaceMessage}; ${deletesNote}`);
@@ -171,7 +179,8 @@ export class DiskMonitor {
     void this.#countReusable();
     const isCritical = this.#watch.state.level === 'critical';
     if (isCritical) this.#releaseReserveIfFull();
-    this.#checkLog(isCritical);
+    this.#checkFiles();
+    this.#checkLog(isCritical || this.hasLostFiles);
     this.#abandonWritesIfBlocked();
   }
 
@@ -189,7 +198,7 @@ export class DiskMonitor {
       if (this.#timer !== undefined) log.warn({ freeBytes, totalBytes }, levelMessages.ok);
     } else log.error({ freeBytes, totalBytes, space: level }, levelMessages[level]);
     this.#updateAlarm();
-    raftLog.hold(level === 'critical');
+    raftLog.hold(level === 'critical' || this.hasLostFiles);
     if (level === 'ok') this.#fillReserve();
   }
 
@@ -227,6 +236,17 @@ export class DiskMonitor {
     }
   }
 
+  /**
+   * A leader refuses new writes at once, but suspends its log one poll later. Otherwise followers
+   * could commit entries that it never applies, and its reads and backups would wait for those.
+   */
+  #checkFiles(): void {
+    const { missingFiles, raftLog, leadership } = this.#options;
+    const mayHold = this.hasLostFiles || !leadership.isLeader;
+    this.hasLostFiles ||= missingFiles?.poll() === true;
+    if (this.hasLostFiles && mayHold) raftLog.hold(true);
+  }
+
   #checkLog(isSuspended: boolean): void {
     const { alarms, driver } = this.#options;
     // A log that is suspended on purpose has not stalled.
@@ -254,7 +274,7 @@ export class DiskMonitor {
   /** The new leader decides the fate of pending writes, and this disk may never record it. */
   #abandonWritesIfBlocked(): void {
     const { leadership, sequencer } = this.#options;
-    if (leadership.isLeader || !(this.isFull || this.isStalled)) return;
+    if (leadership.isLeader || !(this.isFull || this.isStalled || this.hasLostFiles)) return;
     sequencer.outcomesUnknown(Number.POSITIVE_INFINITY);
   }
 

@@ -33,6 +33,7 @@ const avoiding: NodeReport = { ...fit, rank: ranks.impaired, faults: ['avoidsLea
 const noFaults: ReportedFaults = {
   logStalled: false,
   diskFull: false,
+  filesMissing: false,
   diskLow: false,
   processStalled: false,
   apiFailing: false,
@@ -116,6 +117,7 @@ test('each fault that moves a leader does so after two seconds, and the others n
   assert.deepEqual(Object.fromEntries(outcomes), {
     logStalled: 'transfers to b at 2',
     diskFull: 'transfers to b at 2',
+    filesMissing: 'transfers to b at 2',
     diskLow: 'transfers to b at 2',
     processStalled: 'transfers to b at 2',
     apiFailing: 'transfers to b at 2',

@@ -1,5 +1,5 @@
 // The lost-quorum procedure of docs/guides/recovery.md. Its other procedures are covered by
-// poison.test.ts, voters-lost.test.ts and backup-and-restore.test.ts.
+// poison.test.ts, voters-lost.test.ts, missing-files.test.ts and backup-and-restore.test.ts.
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';
@@ -22,6 +22,7 @@ test('recovery from a lost quorum, with recover and with peers.json', async (t) 
     'join-again',
     'look',
     'epoch',
+    'save-data',
     'look-at-entry',
     'neutralize',
     'list-backups',

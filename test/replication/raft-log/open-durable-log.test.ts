@@ -1,13 +1,18 @@
 // The log in its thread, on a real disk.
 import assert from 'node:assert/strict';
-import { chmodSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { CodedError } from '#base/errors.ts';
 import { systemFiles } from '#base/io/file-system.ts';
 import { logIndex } from '#raft/types.ts';
-import type { DurableLog, DurableLogOptions } from '#replication/raft-log/durable-log.ts';
+import {
+  type DurableLog,
+  type DurableLogOptions,
+  isMissingFileError,
+} from '#replication/raft-log/durable-log.ts';
 import { openDurableLog } from '#replication/raft-log/open-durable-log.ts';
+import { eventually } from '#test/harness/wait.ts';
 import {
   appendOf,
   entriesAt,
@@ -216,4 +221,31 @@ test('PERM-07 the log directory is 0700 and its files 0600; a directory open to 
 test('a failure to create the directory is a storage error with the reason', async (context) => {
   const directory = join(temporaryDirectory(context), 'missing', 'raft');
   await rejectsWith(context, directory, 'storage_failed');
+});
+
+test('a deleted segment is reported, and ends the writing without a failure', async (context) => {
+  const directory = temporaryDirectory(context);
+  const { log, durable, waitForDurable, close } = await openLog(context, {
+    directory,
+    ...settings,
+  });
+  const append = (index: number) =>
+    log.append(index, appendOf({ entries: [entryAt(index, 1, Buffer.alloc(40_000))] }));
+  for (let index = 1; index <= 6; index++) {
+    append(index);
+    await waitForDurable(index);
+    log.compact(logIndex(Math.max(0, index - 3)));
+    assert.equal(log.findMissingFile(), undefined, 'compaction removes files too');
+  }
+  // The thread answers in order, so it has compacted by then.
+  await log.read(logIndex(6), 1);
+  const oldest = join(directory, readdirSync(directory).find((name) => /log$/.test(name)) ?? '');
+  rmSync(oldest);
+  assert.equal(await eventually('it is missed', async () => log.findMissingFile()), oldest);
+  log.compact(logIndex(5));
+  append(7);
+  await assert.rejects(log.seal(), isMissingFileError);
+  await assert.rejects(log.read(logIndex(4), 1), isMissingFileError);
+  await close();
+  assert.equal(durable.at(-1), 6);
 });

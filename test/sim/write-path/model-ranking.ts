@@ -25,6 +25,7 @@ export const watchRank = (world: World, incarnation: Incarnation, model: ModelWr
   const faults = (): ReportedFaults => ({
     logStalled: Math.max(log.ticks, probe.ticks) >= stallTicks,
     diskFull: has('a full disk'),
+    filesMissing: false,
     diskLow: false,
     processStalled: writer.stalledTicks >= stallTicks || has('a hung API server'),
     apiFailing: world.slow.isApiFailing(id),

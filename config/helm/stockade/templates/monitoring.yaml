@@ -115,6 +115,12 @@ spec:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
             action: "Run `stockade status` in that pod to see the message. Free disk space. See docs/guides/recovery.md#a-disk-is-full"
         - alert: StockadePodAlarm
+          expr: stockade_alarm{alarm="files_missing", {{ $cluster }}} == 1
+          labels: { severity: page, alarm: files_missing }
+          annotations:
+            summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
+            action: "Run `stockade status` in that pod to see the message. Run `stockade backup` first, and restart no node before that. Then replace this node, or restore that backup if most nodes have the alarm. See docs/guides/recovery.md#files-were-deleted"
+        - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="quota_exceeded", {{ $cluster }}} == 1
           labels: { severity: page, alarm: quota_exceeded }
           annotations:
@@ -356,7 +362,7 @@ spec:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
             action: "Run `stockade status` in that pod to see the message. Apply the edited auth file, or delete it to discard the edit. See docs/guides/users.md#replicated-users"
         - alert: StockadePodAlarm
-          expr: stockade_alarm{alarm!~"apply_stalled|apply_blocked|log_stalled|writes_stalled|link_stalled|disk_full|quota_exceeded|readers_failed|api_failed|outcomes_differ|content_differs|history_lost|impossible_term|archive_failed|archive_unknown|archive_forked|rebuild_failed|audit_failed|users_differ|disk_slow|memory_low|snapshot_failed|quarantined|values_unverified|removed|peer_outdated|clock_differs|certificate_expiring|renewal_failed|renewer_missing|handshakes_unbounded|token_expiring|issuer_unreachable|backup_failed|store_failed|backup_damaged|drill_failed|store_not_shared|cdc_failed|audit_changed|logging_failed|file_stalled|settings_differ|auth_file_ignored", {{ $cluster }}} == 1
+          expr: stockade_alarm{alarm!~"apply_stalled|apply_blocked|log_stalled|writes_stalled|link_stalled|disk_full|files_missing|quota_exceeded|readers_failed|api_failed|outcomes_differ|content_differs|history_lost|impossible_term|archive_failed|archive_unknown|archive_forked|rebuild_failed|audit_failed|users_differ|disk_slow|memory_low|snapshot_failed|quarantined|values_unverified|removed|peer_outdated|clock_differs|certificate_expiring|renewal_failed|renewer_missing|handshakes_unbounded|token_expiring|issuer_unreachable|backup_failed|store_failed|backup_damaged|drill_failed|store_not_shared|cdc_failed|audit_changed|logging_failed|file_stalled|settings_differ|auth_file_ignored", {{ $cluster }}} == 1
           labels: { severity: page }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}

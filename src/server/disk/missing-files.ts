@@ -1,0 +1,66 @@
+// Notices that the database or the log of a running node has been deleted. Open files outlive their
+// names, so writes would go on succeeding, and be lost when the node stops.
+
+import { join } from 'node:path';
+import type { FileSystem } from '#base/io/file-system.ts';
+import type { Alarms } from '#base/telemetry/alarms.ts';
+import { generationsDirectory, pathsOf, readCurrent } from '#db/storage/database-files.ts';
+import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
+import type { DurableLog } from '#replication/raft-log/durable-log.ts';
+
+export interface MissingFilesOptions {
+  readonly files: FileSystem;
+  /** The data directory. */
+  readonly directory: string;
+  readonly raftLog: Pick<DurableLog, 'findMissingFile'>;
+  readonly supervisor: Pick<WriterSupervisor, 'pid'>;
+  readonly alarms: Pick<Alarms, 'raise'>;
+}
+
+const advice =
+  'First save the data with "stockade backup FILE", and restart no node before that: open files may be the only copy. Then see "Files were deleted" in docs/guides/recovery.md';
+
+export class MissingFiles {
+  readonly #options: MissingFilesOptions;
+  /** What the previous poll missed. */
+  #suspected: readonly string[] = [];
+  /** The WAL that was last seen, and its writer. A WAL exists only once a writer has opened it. */
+  #openWal: { readonly path: string; readonly pid: number } | undefined;
+
+  constructor(options: MissingFilesOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Raises the alarm and returns true if this poll and the previous one miss the same file. One
+   * poll could fall between the steps that replace a database. The alarm lasts until a restart,
+   * because a file that is put back need not be the open one.
+   */
+  poll(): boolean {
+    const { raftLog, alarms } = this.#options;
+    const missing = [raftLog.findMissingFile(), this.#findInDatabase()].flatMap((one) => one ?? []);
+    const confirmed = missing.find((path) => this.#suspected.includes(path));
+    this.#suspected = missing;
+    if (confirmed === undefined) return false;
+    alarms.raise('files_missing', `${confirmed} is gone, so this node stores no writes. ${advice}`);
+    return true;
+  }
+
+  #findInDatabase(): string | undefined {
+    const { files, supervisor } = this.#options;
+    const directory = generationsDirectory(this.#options.directory);
+    const isMissing = (path: string): boolean => files.status(path) === undefined;
+    try {
+      if (isMissing(join(directory, 'CURRENT'))) return join(directory, 'CURRENT');
+      const { database, writeAheadLog: path } = pathsOf(directory, readCurrent(directory, files));
+      if (isMissing(database)) return database;
+      const { pid } = supervisor;
+      if (isMissing(path))
+        return this.#openWal?.path === path && this.#openWal.pid === pid ? path : undefined;
+      if (pid !== 0) this.#openWal = { path, pid };
+    } catch {
+      // Only a missing name counts. The writer reports a disk that fails in other ways.
+    }
+    return undefined;
+  }
+}

@@ -31,6 +31,7 @@ import {
   statementsMessage,
   statementTableSliced,
 } from './statement-codec.ts';
+import type { BeginAttempt } from './write-request.ts';
 
 /** Consistency of a read; `auto` is resolved before anything is forwarded. */
 export type Level = 'none' | 'weak' | 'linearizable' | 'strong';
@@ -142,6 +143,9 @@ export interface ForwardRequest extends Sql, SqlOverrides {
   readonly idempotencyKey: string;
   /** Only for the kind `request`. See mark.ts. */
   readonly mark?: string | undefined;
+  /** See `WriteRequest`. A leader that runs 1.6 ignores both. */
+  readonly startWithinMs?: number | undefined;
+  readonly attempt?: BeginAttempt | undefined;
   /** Whole milliseconds. 0 selects the leader's default. */
   readonly linearizableTimeoutMs: number;
   readonly dbTimeoutMs: number;
@@ -188,7 +192,7 @@ const checkCaller = ({ user, requestId, clientAddress }: Omit<ForwardHeader, 'ki
 };
 
 const checkRequest = (request: ForwardRequest): void => {
-  const { render, idempotencyKey, transactionId, claim } = request;
+  const { render, idempotencyKey, transactionId, claim, attempt } = request;
   checkCaller(request);
   if (claim && Math.max(claim.token.length, claim.nextToken.length) > batonTokenLengthMax) {
     throw malformedMessage('an invalid token of a baton');
@@ -197,6 +201,7 @@ const checkRequest = (request: ForwardRequest): void => {
   if (idempotencyKey !== '' && !isIdempotencyKey(idempotencyKey)) {
     throw malformedMessage('an invalid idempotency key');
   }
+  if (attempt && !isIdempotencyKey(attempt.key)) throw malformedMessage('an invalid attempt');
   if (transactionId !== '' && !isTransactionId(transactionId) && !holderOf(transactionId)) {
     throw malformedMessage('an invalid transaction ID');
   }
@@ -241,7 +246,7 @@ export function* decodeForwardRequest(
   limits = statementLimits,
 ): Sliced<ForwardRequest> {
   const message = yield* decodeMessage(input, limits);
-  const { format, claim, issuance, ...fields } = message;
+  const { format, claim, issuance, attempt, ...fields } = message;
   checkFormat('forwarded request', format);
   const kind = kindFrom(fields.kind);
   const level = levels[fields.level - 1];
@@ -255,6 +260,7 @@ export function* decodeForwardRequest(
     level,
     ...(claim && { claim }),
     ...(issuance && { issuance }),
+    ...(attempt && { attempt }),
   };
   checkRequest(request);
   return request;

@@ -21,6 +21,9 @@ export const renderBits = {
   hrana: 128,
 } as const;
 
+/** Whether a result in the format `renderBits.hrana` is an Error, and not a StmtResult. */
+export const isHranaError = (text: string): boolean => text.startsWith('{"message"');
+
 // Results in rqlite's format have no error codes, so the write queue recognizes the next two errors
 // by their text. Do not change it: replicas store these results, and the leader that produced one
 // may run another release.

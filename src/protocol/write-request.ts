@@ -11,6 +11,12 @@ export interface TimeLimit {
   readonly name: string;
 }
 
+/** One of a client's attempts at a BEGIN. They share a key, and a later one has a higher number. */
+export interface BeginAttempt {
+  readonly key: string;
+  readonly number: number;
+}
+
 /** A request for the leader's writer. */
 export interface WriteRequest {
   /** Empty for the node's own requests. */
@@ -25,6 +31,13 @@ export interface WriteRequest {
   readonly long?: boolean;
   /** How long it may wait in the queue, and how long for its commit once it is proposed. */
   readonly deadlineMs: number;
+  /**
+   * How long it may wait for the writer before its client gives up. Unlike `deadlineMs`, this is
+   * never extended.
+   */
+  readonly startWithinMs?: number | undefined;
+  /** Only for a request that begins a held transaction. */
+  readonly attempt?: BeginAttempt | undefined;
 }
 
 /** Why a request has no outcome, and whether it took effect nevertheless. */

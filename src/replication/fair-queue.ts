@@ -56,6 +56,10 @@ export interface PendingWrite {
 /** Whether the request begins a held transaction. */
 export const beginsHold = (write: PendingWrite): boolean => write.onLost !== undefined;
 
+/** Whether the request's client is about to give up, so that the request must not begin. */
+export const isOverdue = ({ request, queuedMs }: PendingWrite, nowMs: number): boolean =>
+  request.startWithinMs !== undefined && nowMs - queuedMs >= request.startWithinMs;
+
 /** Records that a request has waited `ms` for one running write; see `FairQueue.expire`. */
 export const extendDeadline = (write: PendingWrite, ms: number): void => {
   write.extensionMs = Math.max(write.extensionMs ?? 0, ms);
@@ -210,7 +214,8 @@ export class FairQueue {
 
   /**
    * Removes and returns the requests that have waited too long. A request's longest wait for a
-   * single write does not count, so that a migration delays other writes but does not fail them.
+   * single write does not count, so that a migration delays other writes but does not fail them,
+   * unless they are overdue.
    *
    * @param runningMs how long the current write has been running
    */
@@ -218,7 +223,8 @@ export class FairQueue {
     return this.remove((write) => {
       const waitedMs = nowMs - write.queuedMs;
       extendDeadline(write, Math.min(waitedMs, runningMs));
-      return waitedMs - (write.extensionMs ?? 0) > write.request.deadlineMs;
+      const hasExpired = waitedMs - (write.extensionMs ?? 0) > write.request.deadlineMs;
+      return hasExpired || isOverdue(write, nowMs);
     });
   }
 

@@ -34,7 +34,13 @@ import {
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, type LogIndex, logIndex } from '#raft/types.ts';
 import { BacklogTurn } from './backlog-turn.ts';
-import { beginsHold, extendDeadline, FairQueue, type PendingWrite } from './fair-queue.ts';
+import {
+  beginsHold,
+  extendDeadline,
+  FairQueue,
+  isOverdue,
+  type PendingWrite,
+} from './fair-queue.ts';
 import { type EntryOutcome, ProposedWrites } from './proposed-writes.ts';
 
 /** Requests to execute as the entries from `firstIndex` on. */
@@ -123,7 +129,8 @@ interface Executing {
   /** The last entry in the database when the writer begins the batch. */
   readonly baseIndex: number;
   readonly firstTicket: number;
-  readonly writes: readonly PendingWrite[];
+  /** `#returnOverdue` may remove the last ones. */
+  writes: readonly PendingWrite[];
   /**
    * `queued` requests can return to the queue if the batch is lost. The commit of a `held`
    * transaction cannot, because the effects of its steps are lost with it.
@@ -358,6 +365,14 @@ export class Sequencer {
     return true;
   }
 
+  /** Ends the held transactions whose first request matches, whether they wait or have begun. */
+  cancelHolds(matches: (request: WriteRequest) => boolean, reason: WriteRefusal): void {
+    const queued = this.#queue.remove((write) => beginsHold(write) && matches(write.request));
+    for (const { respond } of queued) respond(reason);
+    const state = this.#state;
+    if (state.kind === 'holding' && matches(state.holder.request)) this.rollBackHeld(reason);
+  }
+
   /**
    * The applied index that a read at `index` has to wait for. Entries that are appended while a
    * write executes cannot be applied until it ends, so one slow write would stop all reads. They
@@ -512,10 +527,12 @@ export class Sequencer {
     const holds = this.#backlogTurn.isRunning(nowMs) ? this.#queue.remove(beginsHold) : undefined;
     const batch = this.#queue.takeBatch(nowMs);
     if (holds !== undefined) this.#queue.putBack(holds);
-    return batch.filter(({ request, respond }) => {
-      const blocked = this.#queue.blocked(request, nowMs);
-      if (blocked !== undefined) respond(blocked);
-      return blocked === undefined;
+    return batch.filter((write) => {
+      const refusal = isOverdue(write, nowMs)
+        ? waitedTooLong
+        : this.#queue.blocked(write.request, nowMs);
+      if (refusal !== undefined) write.respond(refusal);
+      return refusal === undefined;
     });
   }
 
@@ -560,7 +577,9 @@ export class Sequencer {
     // Configuration entries and content checks do not wait for the writer, so one may have taken an
     // index that this batch was executed for. Its transaction would then commit a wrong position.
     const displaced = this.#raft.lastIndex !== state.baseIndex;
-    if (displaced && state.origin === 'queued') {
+    // A request that `#returnOverdue` has removed must not be proposed, even if it has run.
+    const ranRemovedWrite = results.length > writes.length;
+    if ((displaced || ranRemovedWrite) && state.origin === 'queued') {
       this.#queue.putBack(writes);
       this.#rollBack();
       return;
@@ -652,6 +671,7 @@ export class Sequencer {
       // After a slow request the rest of the batch returns to the queue, and must not expire there
       // because of this wait.
       for (const other of state.writes) extendDeadline(other, wallMs);
+      if (wallMs >= expiryIntervalMs) this.#returnOverdue(state, running, nowMs);
     }
     // Until the writer reaches the batch, its CPU time and memory belong to earlier work.
     let reason =
@@ -662,6 +682,18 @@ export class Sequencer {
     if (reason === undefined) return;
     this.#killWriter(write.request, reason);
     this.#abortBatch(state, write, reason);
+  }
+
+  /**
+   * The writer ends a batch after a slow request, so those behind it are only waiting. If one of
+   * them is overdue, they return to the queue at once, where that one gets its refusal in time.
+   */
+  #returnOverdue(state: Executing, slow: PendingWrite, nowMs: number): void {
+    const begunCount = state.writes.indexOf(slow) + 1;
+    const waiting = state.writes.slice(begunCount);
+    if (!waiting.some((write) => isOverdue(write, nowMs))) return;
+    state.writes = state.writes.slice(0, begunCount);
+    this.#queue.putBack(waiting);
   }
 
   /** Aborts a batch during which the writer died, and decides whether its request is refused. */

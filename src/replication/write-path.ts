@@ -178,8 +178,9 @@ export class WritePath implements SequencedWriter {
 
   /** Converts a write to a request for the sequencer, with the time limit that applies to it. */
   requestOf(write: SubmittedWrite): WriteRequest {
-    const { user, requestId, command, render, deadlineMs, long } = write;
-    return { user, requestId, command, render, deadlineMs, long, limit: this.#limitOf(write) };
+    const { user, requestId, command, render, deadlineMs, startWithinMs, attempt, long } = write;
+    const limit = this.#limitOf(write);
+    return { user, requestId, command, render, deadlineMs, startWithinMs, attempt, long, limit };
   }
 
   /** A writer that waits for a quorum, or for the next step of a transaction, has nothing to do. */

@@ -192,7 +192,6 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
       quarantined: checker.refusesReads,
       catchingUp: this.isCatchingUp || this.#isLoading,
       generation: supervisor.installCount,
-      // A member that is down must not stop repeats, which are needed just then.
       history: this.#historyAt(members.latest.record, term),
     };
   }

@@ -137,6 +137,11 @@ export class LocalBackend implements Backend {
     this.#writer.close();
   }
 
+  /** Lets time pass in the write queue, whose clock otherwise stands still. */
+  startClock(): void {
+    this.#local.startClock();
+  }
+
   /** Leaves only what the database knows of transactions, as another leader would have. */
   forgetTransactions(): void {
     this.#transactions = new LeaderTransactions(this.#local.writes, cryptoRandom, {

@@ -41,6 +41,8 @@ export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch)
     abandon: () => assert.fail('a writer in this process cannot be killed'),
   };
   const driver = createDriver();
+  // Time is frozen, so that a slow machine causes neither debts nor evictions.
+  const clock = { wallMs: () => Date.now(), monotonicMs: () => 0 };
   const options = {
     raft: {
       softState: { role: 'leader', term: term(1), leader: undefined },
@@ -75,8 +77,7 @@ export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch)
       transactionTotalMs: 120_000,
       transactionBlockMs: 5000,
     },
-    // Time is frozen, so that a slow machine causes neither debts nor evictions.
-    clock: { wallMs: () => Date.now(), monotonicMs: () => 0 },
+    clock,
     hasMixedEngines: () => false,
     random: cryptoRandom,
     log: { info: () => undefined, warn: () => undefined },
@@ -87,5 +88,9 @@ export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch)
     closed = true;
     writes.stop();
   };
-  return { writes, close };
+  const startClock = (): void => {
+    const startMs = performance.now();
+    clock.monotonicMs = () => performance.now() - startMs;
+  };
+  return { writes, close, startClock };
 };

@@ -179,6 +179,52 @@ test('a COMMIT that fails does not fail the batch that follows it', () => {
   assert.deepEqual(replies, ['first', 'second']);
 });
 
+/** A batch of a slow write, one with a deadline of 2 s, and one without. */
+const openSlowBatch = () => {
+  const cluster = createCluster();
+  const { raft } = cluster.add('a', bootstrapContents(['a'])).node;
+  cluster.elect('a');
+  const events: string[] = [];
+  let nowMs = 0;
+  let finish = (_count: number): void => assert.fail();
+  const sequencer = openSequencer(raft, () => nowMs, {
+    execute: ({ requests }, done) => {
+      events.push(`execute ${requests.map(({ requestId }) => requestId).join()}`);
+      const result = { kind: 'entry', data: Buffer.of(1), outcome: noResults, wallMs: 0 } as const;
+      finish = (count) => done(Array(count).fill(result));
+    },
+    usage: () => ({ ticket: 1, cpuMs: nowMs, residentBytes: 0 }),
+    rollback: () => void events.push('rollback'),
+  });
+  sequencer.writerReady({ index: raft.lastIndex, term: raft.softState.term });
+  const limit = { ms: 60_000, name: 'limit' };
+  const common = { user: 'app', command: Buffer.of(1), render: 1, limit, deadlineMs: 30_000 };
+  for (const [requestId, startWithinMs] of [
+    ['slow', 2000],
+    ['impatient', 2000],
+    ['patient'],
+  ] as const)
+    sequencer.submit({ ...common, requestId, startWithinMs }, (reply) =>
+      events.push(`${requestId}: ${reply.kind === 'refused' ? reply.applied : reply.kind}`),
+    );
+  sequencer.advance();
+  for (nowMs = 1000; nowMs <= 3000; nowMs += 1000) sequencer.tick();
+  return { sequencer, events, finish: (count: number) => finish(count) };
+};
+
+test('an overdue write in the batch of a slow one is refused at once, and the slow one goes on', () => {
+  const { sequencer, events, finish } = openSlowBatch();
+  assert.deepEqual(events, ['execute slow,impatient,patient', 'impatient: no']);
+  finish(1);
+  assert.deepEqual([sequencer.state, sequencer.waiting.length], ['replicating', 1]);
+});
+
+test('if the writer has run a write that was refused as overdue, the batch is rolled back', () => {
+  const { sequencer, events, finish } = openSlowBatch();
+  finish(3);
+  assert.deepEqual([sequencer.state, events.at(-1)], ['following', 'rollback']);
+});
+
 const vacuum = encodeMaintenance('vacuum');
 
 test('a user who repeats VACUUM waits while others write', () => {

@@ -27,8 +27,12 @@ export const hranaTail = (rowsAffected = 0, lastInsertId = 0n): string => {
   return `],"affected_row_count":${rowsAffected},"last_insert_rowid":${rowid}}\n`;
 };
 
-/** An Error with SQLite's primary result code, or with `RESPONSE_TOO_LARGE`. */
-export const hranaError = (message: string, extendedCode: string): string => {
-  const code = /^(?:SQLITE_[A-Z]+|RESPONSE_TOO_LARGE)/.exec(extendedCode)?.[0] ?? 'SQLITE_ERROR';
-  return `${JSON.stringify({ message, code })}\n`;
+/**
+ * An Error whose `code` is SQLite's primary result code, or `RESPONSE_TOO_LARGE`. If SQLite has a
+ * more specific one, that is its `extended_code`.
+ */
+export const hranaError = (message: string, fullCode: string): string => {
+  const [, code = 'SQLITE_ERROR', suffix] =
+    /^(SQLITE_[A-Z]+|RESPONSE_TOO_LARGE)(_\w+)?/.exec(fullCode) ?? [];
+  return `${JSON.stringify({ message, code, extended_code: suffix && code + suffix })}\n`;
 };

@@ -1,6 +1,10 @@
-// One attempt at a pipeline that its client may repeat. It gives each write a key, and watches the
-// replies for one that would make a response with status 200 untrue of some attempt, or that a
-// repeat could improve on. The pipeline then stops, and fails as a whole.
+// One attempt at a pipeline that its client may send again. Each write gets a key, so that the
+// cluster applies it once.
+//
+// A client passes a response with status 200 to its application unread, so an error in such a
+// response must be final, and true of all attempts. Two kinds of refusal are not: a temporary one,
+// such as "no leader", and one of a write that an earlier attempt may have applied. After either,
+// the pipeline stops, and the whole request fails with an error status that the client acts on.
 // See "Repeating requests" in docs/reference/libsql.md.
 
 import { CodedError, type ErrorCode } from '#base/errors.ts';
@@ -15,19 +19,31 @@ export interface AttemptOptions {
   readonly mark: string | undefined;
   /** An earlier attempt may have run. */
   readonly isRepeat: boolean;
+  /** Counts the client's attempts with this key, from 1. Clients of 1.6 do not send it. */
+  readonly number: number | undefined;
+  /**
+   * The milliseconds that remain for a write or BEGIN to get the writer. Undefined if the client
+   * has named no deadline.
+   */
+  readonly remainingWaitMs: (() => number) | undefined;
   readonly hasBaton: boolean;
   /** The pipeline has the request `close`. */
   readonly closes: boolean;
 }
 
+/** No read can prove that a write will not happen: it may still be in a queue, or in a proxy. */
+export const describeUnknownOutcome = (reason: string): string =>
+  `The write may have been committed, or may still be; send it again only if a unique key or a condition prevents a second effect (${reason})`;
+
 /** No further attempt can tell whether an earlier one was applied. */
 export class OutcomeUnknown extends Error {
   constructor(reason: string) {
-    super(
-      `The write may or may not have been committed; check before sending it again (${reason})`,
-    );
+    super(describeUnknownOutcome(reason));
   }
 }
+
+/** A write or BEGIN did not get the writer in time for the client's deadline, and never will. */
+export class DeadlineMissed extends Error {}
 
 /** The pipeline has stopped for a reason that may be gone at the next attempt. */
 export class Interrupted extends CodedError {}
@@ -68,7 +84,7 @@ const writeWithBaton = refused(
 
 export class Attempt {
   /** Once it is set, nothing more runs, and the response is this error. */
-  stoppedBy: Interrupted | OutcomeUnknown | undefined;
+  stoppedBy: Interrupted | OutcomeUnknown | DeadlineMissed | undefined;
   /** Whether this attempt may have changed the database. */
   mayBeApplied = false;
   /** Whether the statements that were parsed so far include a write. */
@@ -86,8 +102,12 @@ export class Attempt {
    * The refusals let a repeat tell from its own shape what an earlier attempt can have committed.
    */
   prepare(request: DataRequest): DataRequest | WriteRefusal {
-    const { key, mark, hasBaton, closes } = this.#options;
-    if (request.kind === 'transaction-open') this.#hasBegunTransaction = true;
+    const { key, mark, number, remainingWaitMs, hasBaton, closes } = this.#options;
+    if (request.kind === 'transaction-open') {
+      this.#hasBegunTransaction = true;
+      const attempt = number === undefined ? undefined : { key, number };
+      return { ...request, attempt, startWithinMs: remainingWaitMs?.() };
+    }
     if (request.kind === 'transaction-commit') {
       // A transaction has no key. A repeat can look up only one whose ID is in its baton.
       const couldBeDoubled = this.#hasBegunTransaction && this.hasWrite;
@@ -96,7 +116,8 @@ export class Attempt {
     if (request.kind !== 'request') return request;
     if (hasBaton) return writeWithBaton;
     if (mark === undefined) return markMissing;
-    return { ...request, idempotencyKey: `${key}/${this.#writeCount++}`, mark };
+    const idempotencyKey = `${key}/${this.#writeCount++}`;
+    return { ...request, idempotencyKey, mark, startWithinMs: remainingWaitMs?.() };
   }
 
   /** Takes note of the reply to a request. `refusal` is undefined after a success. */
@@ -107,7 +128,8 @@ export class Attempt {
     const { code, message } = refusal;
     // A repeat would keep its mark, so that would be refused again.
     const isForgotten = code === 'mark_required' && this.#options.isRepeat;
-    if (!isForgotten && this.#isWorthRepeating(request.kind, refusal))
+    if (this.#hasMissedDeadline(request.kind, refusal)) this.stoppedBy ??= new DeadlineMissed();
+    else if (!isForgotten && this.#isWorthRepeating(request.kind, refusal))
       this.stoppedBy ??= new Interrupted(code, message);
     else if (request.kind === 'request' && refusal.applied === 'no') this.noteRefusal(message);
   }
@@ -123,6 +145,13 @@ export class Attempt {
    */
   noteFailedRead(reason: string): void {
     if (this.hasWrite) this.noteRefusal(reason);
+  }
+
+  #hasMissedDeadline(kind: DataRequest['kind'], { code, applied }: WriteRefusal): boolean {
+    const waitsForWriter = kind === 'request' || kind === 'transaction-open';
+    const wasWriterBusy = code === 'timeout' || code === 'database_locked';
+    if (!waitsForWriter || !wasWriterBusy || applied !== 'no') return false;
+    return (this.#options.remainingWaitMs?.() ?? Infinity) <= 0;
   }
 
   #isWorthRepeating(kind: DataRequest['kind'], { code, applied }: WriteRefusal): boolean {

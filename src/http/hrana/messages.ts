@@ -49,10 +49,13 @@ export type StreamRequest =
 export class Failure {
   readonly message: string;
   readonly code: string;
+  /** SQLite's extended result code, if it is more specific than `code`. Not part of Hrana. */
+  readonly extended_code: string | undefined;
 
-  constructor(code: string, message: string) {
+  constructor(code: string, message: string, extendedCode?: string) {
     this.message = message;
     this.code = code;
+    this.extended_code = extendedCode;
   }
 }
 

@@ -16,7 +16,7 @@ import { inSlices } from '#http/time-slices.ts';
 import { isTransactionId } from '#protocol/command.ts';
 import { formatMark, markPattern } from '#protocol/mark.ts';
 import { atOnce } from '#protocol/sliced.ts';
-import { Attempt, Interrupted, isTransient, OutcomeUnknown } from './attempt.ts';
+import { Attempt, DeadlineMissed, Interrupted, isTransient, OutcomeUnknown } from './attempt.ts';
 import { formatBaton } from './batons.ts';
 import {
   Failure,
@@ -38,6 +38,9 @@ import {
 import { splitSql } from './sql-text.ts';
 import { ExpiredBaton, type Stream } from './stream.ts';
 
+const wholeNumber = (description: string) =>
+  Type.Optional(Type.String({ description, title: 'a whole number', pattern: '^[0-9]{1,16}$' }));
+
 const headers = Type.Object({
   'idempotency-key': Type.String({
     description: 'The same for all attempts at one request.',
@@ -55,6 +58,8 @@ const headers = Type.Object({
   'stockade-repeat': Type.Optional(
     Type.Enum(['1'], { description: 'An earlier attempt may have run.' }),
   ),
+  'stockade-attempt': wholeNumber('Counts the attempts with this key, from 1.'),
+  'stockade-timeout-ms': wholeNumber("The time until the client's deadline."),
 });
 
 const schema = {
@@ -79,6 +84,11 @@ const transactionClosed = new Failure(
   'Nothing of this transaction was committed; start again (its leader or a response was lost, or it has expired)',
 );
 
+const writerBusy = new Failure(
+  'SQLITE_BUSY',
+  "database is locked: other work held the writer until shortly before the call's deadline",
+);
+
 /** Serves `/v3/repeatable`. Its errors are `{ message, code, error, applied, retry }`. */
 export const repeatableRoute: FastifyPluginAsyncTypebox = async (app) => {
   app.setErrorHandler(async (error, _request, reply) => sendError(reply, error, false));
@@ -92,6 +102,8 @@ export const repeatableRoute: FastifyPluginAsyncTypebox = async (app) => {
       key: sent['idempotency-key'],
       mark: sent['stockade-mark'],
       isRepeat,
+      number: numberFrom(sent['stockade-attempt']) || undefined,
+      remainingWaitMs: countdownOf(request, numberFrom(sent['stockade-timeout-ms'])),
       hasBaton: baton !== undefined,
       closes: closesStream(requests),
     });
@@ -112,6 +124,20 @@ const requireLog = ({ server }: FastifyRequest): void => {
     throw new CodedError('not_ready', 'This node has no log yet; try again');
 };
 
+/** The numbers travel between nodes in 32 bits, which as milliseconds are 49 days. */
+const numberFrom = (header: string | undefined): number | undefined =>
+  header === undefined ? undefined : Math.min(Number(header), 2 ** 32 - 1);
+
+/** The last third of a client's time, up to this, is for the write itself and its response. */
+const reserveMsMax = 1000;
+
+/** Returns a function for `AttemptOptions.remainingWaitMs`. */
+const countdownOf = ({ server, state }: FastifyRequest, timeoutMs: number | undefined) => {
+  if (timeoutMs === undefined) return undefined;
+  const endMs = state.startedMs + timeoutMs - Math.min(timeoutMs / 3, reserveMsMax);
+  return () => endMs - server.services.nowMs();
+};
+
 const addMark = (reply: FastifyReply): void => {
   const { history, commitIndex } = reply.server.services.backend.view;
   if (history !== '') reply.header('stockade-mark', formatMark(history, commitIndex));
@@ -122,6 +148,10 @@ const sendError = (reply: FastifyReply, error: unknown, mayBeApplied: boolean): 
   if (error instanceof OutcomeUnknown) {
     const failure = new Failure('OUTCOME_UNKNOWN', error.message);
     return sendFailure(reply.code(500), failure, { applied: 'unknown', retry: false });
+  }
+  if (error instanceof DeadlineMissed) {
+    const applied = mayBeApplied ? 'unknown' : 'no';
+    return sendFailure(reply.code(503), writerBusy, { applied, retry: false });
   }
   if (error instanceof ExpiredBaton && !mayBeApplied)
     return sendFailure(reply.code(409), transactionClosed, { applied: 'no', retry: false });

@@ -8,6 +8,7 @@
 // text: they are already what the client needs, and would take far more memory as objects.
 import { largeResponseBytes } from '#http/limits.ts';
 import { splitJsonElements } from '#http/sliced-json.ts';
+import { isHranaError } from '#protocol/outcome.ts';
 import { itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
 import { Failure } from './messages.ts';
 
@@ -48,7 +49,6 @@ const colsKey = '{"cols":';
 const rowsKey = ',"rows":[';
 const rowsClose = '],';
 const countsKey = `${rowsClose}"affected_row_count":`;
-const failureKey = '{"message"';
 
 const newline = 0x0a;
 const outputSeparator = '\n,';
@@ -88,9 +88,9 @@ const colsOf = (text: string, end: number): string => {
 };
 
 const decodeOutput = (text: string, isComplete: boolean): Output => {
-  if (text.startsWith(failureKey)) {
-    const { code, message } = JSON.parse(text) as Failure;
-    return new Failure(code, message);
+  if (isHranaError(text)) {
+    const { code, message, extended_code: extendedCode } = JSON.parse(text) as Failure;
+    return new Failure(code, message, extendedCode);
   }
   let cols: string | undefined;
   let rowsStart = 0;

@@ -22,6 +22,7 @@ import type { Sql, Statement, Value } from '#protocol/command.ts';
 import { type BatonClaim, firstBatonToken, holderOf, newRoutedId } from '#protocol/forward.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
 import type { WriteRefusal } from '#protocol/write-request.ts';
+import { describeUnknownOutcome } from './attempt.ts';
 import {
   type Baton,
   type CarriedTransaction,
@@ -149,7 +150,11 @@ const sqlError = (message: string): Failure => new Failure('SQLITE_ERROR', messa
 const syntaxError = (sql: ClassifiedSql): Failure =>
   sqlError(`syntax error in ${firstKeyword(sql)}`);
 const readOnlyViolation = new Failure('SQLITE_READONLY', 'attempt to write a readonly database');
-const foreignKeyViolation = new Failure('SQLITE_CONSTRAINT', 'FOREIGN KEY constraint failed');
+const foreignKeyViolation = new Failure(
+  'SQLITE_CONSTRAINT',
+  'FOREIGN KEY constraint failed',
+  'SQLITE_CONSTRAINT_FOREIGNKEY',
+);
 const databaseLocked = new Failure('SQLITE_BUSY', 'database is locked');
 const streamClosed = new Failure('STREAM_CLOSED', 'The stream is closed; open a new one');
 const tooLarge = new Failure(
@@ -773,7 +778,7 @@ export class Stream {
       if (code === tooLarge.code) return new Failure(code, message + note);
       return this.#client.reserve(message.length)
         ? output
-        : new Failure(code, 'The error message is too large');
+        : new Failure(code, 'The error message is too large', output.extended_code);
     }
     const { cols, rows, counts } = output;
     if (!this.#client.reserve(rows.length + (cols?.length ?? 0)))
@@ -889,8 +894,7 @@ export class Stream {
   /** Closes the stream, because later statements may depend on whether the write has committed. */
   #outcomeUnknown({ message }: WriteRefusal): Failure {
     this.#isClosed = true;
-    const advice = 'The write may or may not have been committed; check before sending it again';
-    const failure = this.#abort(new Failure('OUTCOME_UNKNOWN', `${advice} (${message})`));
+    const failure = this.#abort(new Failure('OUTCOME_UNKNOWN', describeUnknownOutcome(message)));
     // If the claim stayed, a later `checkBaton` could fail and tell the client that nothing of this
     // request ran. Dropping it is safe, because a closed stream runs nothing more.
     this.#claim = undefined;
@@ -971,8 +975,20 @@ const lossCodes: Partial<Record<ErrorCode, string>> = {
   unauthenticated: 'UNAUTHORIZED',
 };
 
+/** Limits on a transaction's own work. Another try would stop all writes, and then fail too. */
+const ownLimitCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+  'body_too_large',
+  'result_too_large',
+  'statement_too_expensive',
+]);
+
 const transactionLost = ({ code, message }: WriteRefusal): Failure =>
-  new Failure(
-    lossCodes[code] ?? 'TRANSACTION_CLOSED',
-    `Nothing of this transaction was committed; roll back and start again (${message})`,
-  );
+  ownLimitCodes.has(code)
+    ? new Failure(
+        'TRANSACTION_TOO_LARGE',
+        `Nothing of this transaction was committed, and it would exceed the same limit again; roll back, and do the work in smaller transactions (${message})`,
+      )
+    : new Failure(
+        lossCodes[code] ?? 'TRANSACTION_CLOSED',
+        `Nothing of this transaction was committed; roll back and start again (${message})`,
+      );

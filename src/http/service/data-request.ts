@@ -6,6 +6,7 @@ import type { Sql } from '#protocol/command.ts';
 import type { BatonClaim, Level } from '#protocol/forward.ts';
 import type { LoadStep } from '#protocol/load-step.ts';
 import { renderBits } from '#protocol/outcome.ts';
+import type { BeginAttempt } from '#protocol/write-request.ts';
 import type { Permission } from '#security/auth/principal.ts';
 
 /** Collects distinct texts, in order. */
@@ -25,7 +26,15 @@ export class TextTable {
   }
 }
 
-export interface SqlRequest extends Sql {
+/** For a request that waits for the writer. */
+interface Waiting {
+  /** Unless it gets the writer within this time, it fails with `timeout`, and never runs. */
+  readonly startWithinMs?: number | undefined;
+  /** Only for `transaction-open`. */
+  readonly attempt?: BeginAttempt | undefined;
+}
+
+export interface SqlRequest extends Sql, Waiting {
   /**
    * `load` is `execute` under the permission `load`. `describe` runs nothing. `transaction-open`
    * may leave its statements out. If they ran, a newline and their results follow its own.
@@ -59,7 +68,7 @@ export type DataRequest =
   | SqlRequest
   | { readonly kind: 'load-step'; readonly step: LoadStep }
   | { readonly kind: 'read-begin' }
-  | { readonly kind: 'transaction-open'; readonly foreignKeys?: boolean | undefined }
+  | ({ readonly kind: 'transaction-open'; readonly foreignKeys?: boolean | undefined } & Waiting)
   | {
       /** `transaction-claim` only checks `claim`. */
       readonly kind: 'transaction-commit' | 'transaction-rollback' | 'transaction-claim';

@@ -325,11 +325,12 @@ export class DataService {
     if (error.code === 'database_locked') {
       // A load holds the write lock. The last attempt needs time of its own, or its outcome would
       // be unknown.
-      const hasTime = elapsedMs + lockedRetryMs < 0.8 * options.timeoutMs;
+      const pauseMs = Math.min(lockedRetryMs, running.startWithinMs ?? Infinity);
+      const hasTime = pauseMs > 0 && elapsedMs + pauseMs < 0.8 * options.timeoutMs;
       if (!hasTime || isTransactionStep(request.kind) || caller.connection?.readable === false)
         return false;
       running.enter('waiting');
-      return sleep(lockedRetryMs, true);
+      return sleep(pauseMs, true);
     }
     const isSafe = running.isReadOnly || (error.details.applied ?? 'no') === 'no';
     if (!leadershipErrors.has(error.code) || !isSafe) return false;
@@ -338,7 +339,8 @@ export class DataService {
       retries.leaderLostMs += elapsedMs - retries.retriedMs;
     retries.leaderLostMs ??= elapsedMs;
     const timeoutMs = options.forwardedMs ?? options.timeoutMs;
-    const leftMs = Math.min(timeoutMs, retries.leaderLostMs + leaderWaitMs) - elapsedMs;
+    const untilMs = Math.min(timeoutMs, retries.leaderLostMs + leaderWaitMs);
+    const leftMs = Math.min(untilMs - elapsedMs, running.startWithinMs ?? Infinity);
     if (leftMs <= leaderRetryMs) return false;
     running.enter('waiting');
     await sleep(leaderRetryMs);

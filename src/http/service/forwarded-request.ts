@@ -17,7 +17,7 @@ import type { RunningRequest } from './running-requests.ts';
 
 /** @param timeoutMs what remains of the request's time */
 export const messageOf = (
-  { request, options, caller, holder }: RunningRequest,
+  { request, options, caller, holder, startWithinMs }: RunningRequest,
   level: Level,
   timeoutMs: number,
 ): ForwardRequest => {
@@ -32,6 +32,8 @@ export const messageOf = (
     claim: claimOf(request),
     idempotencyKey: 'idempotencyKey' in request ? (request.idempotencyKey ?? '') : '',
     mark: 'mark' in request ? request.mark : undefined,
+    startWithinMs: startWithinMs && Math.max(0, startWithinMs),
+    attempt: 'attempt' in request ? request.attempt : undefined,
     foreignKeys: 'foreignKeys' in request ? request.foreignKeys : undefined,
     doubleQuotedStrings: options.doubleQuotedStrings,
     render: options.render,
@@ -74,6 +76,7 @@ export const requestOf = (message: ForwardRequest): DataRequest | undefined => {
 
 const unflatten = (message: ForwardRequest): DataRequest | undefined => {
   const { kind, texts, statements, transaction, foreignKeys, claim } = message;
+  const { startWithinMs, attempt } = message;
   const transactionId = message.transactionId || undefined;
   const idempotencyKey = message.idempotencyKey || undefined;
   const [first, second] = statements[0]?.positional ?? [];
@@ -93,6 +96,7 @@ const unflatten = (message: ForwardRequest): DataRequest | undefined => {
         claim,
         idempotencyKey,
         mark: message.mark,
+        startWithinMs,
         foreignKeys,
       };
     case 'load-step':
@@ -102,8 +106,8 @@ const unflatten = (message: ForwardRequest): DataRequest | undefined => {
       return { kind };
     case 'transaction-open':
       return statements.length === 0
-        ? { kind, foreignKeys }
-        : { kind, texts, statements, foreignKeys };
+        ? { kind, foreignKeys, startWithinMs, attempt }
+        : { kind, texts, statements, foreignKeys, startWithinMs, attempt };
     case 'transaction-commit':
     case 'transaction-rollback':
     case 'transaction-claim':

@@ -76,6 +76,12 @@ export class RunningRequest implements JobSignal {
     return this.#nowMs() - this.#startedMs;
   }
 
+  /** What remains of the request's `startWithinMs`, if it has one. It may be negative. */
+  get startWithinMs(): number | undefined {
+    const totalMs = 'startWithinMs' in this.request ? this.request.startWithinMs : undefined;
+    return totalMs === undefined ? undefined : Math.ceil(totalMs - this.elapsedMs);
+  }
+
   /** For how long the client has left a chunk of the result untaken. */
   get sendingMs(): number {
     return this.state === 'sending' ? this.#nowMs() - this.#sendingSinceMs : 0;

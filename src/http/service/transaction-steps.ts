@@ -25,12 +25,14 @@ import {
   jsonResult,
   resultOf,
   SchemaChanged,
+  type SqlRequest,
 } from './data-request.ts';
 import { hasSql, type RunningRequest, type RunningSql } from './running-requests.ts';
 import type { StatementRecorder } from './statement-recorder.ts';
 import { commandOf, timeoutsOf } from './writes.ts';
 
 type AcceptedReply = Exclude<TransactionReply, BackendRefusal>;
+type Opening = Extract<TransactionAction, { readonly kind: 'open' }>;
 type TransactionState = Extract<TransactionReply, { readonly kind: 'state' }>;
 
 export interface StepServices {
@@ -158,14 +160,13 @@ const run = async (
     shown: { statements: sql.statements.length, text: recorder.describeLast(sql) },
     ...timeoutsOf(running, sql, running.checkAccess()),
   };
-  const credential = credentialIdOf(caller);
   const action: TransactionAction =
     request.kind === 'transaction-open'
-      ? { kind: 'open', credential, address: caller.address, foreignKeys, first: statements }
+      ? openingOf(running, request, statements)
       : {
           kind: 'run',
           id: continuedId(request),
-          credential,
+          credential: credentialIdOf(caller),
           claim,
           revision,
           foreignKeys,
@@ -218,17 +219,24 @@ const connectionOf = (
   return { prefix, foreignKeys };
 };
 
-const actionOf = ({ request, caller }: RunningRequest): TransactionAction => {
+const openingOf = (
+  { caller, startWithinMs }: RunningRequest,
+  { foreignKeys, attempt }: Pick<SqlRequest, 'foreignKeys' | 'attempt'>,
+  first?: Opening['first'],
+): Opening => ({
+  kind: 'open',
+  credential: credentialIdOf(caller),
+  address: caller.address,
+  foreignKeys,
+  startWithinMs,
+  attempt,
+  first,
+});
+
+const actionOf = (running: RunningRequest): TransactionAction => {
+  const { request } = running;
   const { kind } = request;
-  if (kind === 'transaction-open') {
-    const { foreignKeys } = request;
-    return {
-      kind: 'open',
-      credential: credentialIdOf(caller),
-      address: caller.address,
-      foreignKeys,
-    };
-  }
+  if (kind === 'transaction-open') return openingOf(running, request);
   if (kind === 'stream-save') return request;
   if (kind === 'stream-resume') return { kind, baton: request.baton, state: '' };
   const id = continuedId(request);

@@ -62,6 +62,7 @@ export const write = async (
     dbTimeoutMs,
     frees: sql.frees,
     deadlineMs: proposeDeadlineMs,
+    startWithinMs: running.startWithinMs,
   });
   if (reply.kind === 'refused') recorder.recordRefusal(running, sql, 'writer', reply, startedMs);
   else if (reply.outcome.kind === 'results') {

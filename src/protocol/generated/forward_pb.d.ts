@@ -23,6 +23,8 @@ export interface ForwardRequest {
   claim: BatonClaim | null;
   serial?: string;
   mark?: string;
+  startWithinMs?: number;
+  attempt: BeginAttempt | null;
   issuance: Issuance | null;
 }
 
@@ -31,6 +33,13 @@ export declare const ForwardRequestSchema: Schema<ForwardRequest>;
 export declare const ForwardRequest_Kind: {"UNSPECIFIED":0,"EXECUTE":1,"QUERY":2,"REQUEST":3,"LOAD":4,"LOAD_STEP":5,"TRANSACTION_OPEN":6,"TRANSACTION_RUN":7,"TRANSACTION_COMMIT":8,"TRANSACTION_ROLLBACK":9,"DESCRIBE":10,"STREAM_SAVE":11,"STREAM_RESUME":12,"READ_BEGIN":13,"RESULT_NEXT":14,"RESULT_CLOSE":15,"TRANSACTION_CLAIM":16,"MARKED_REQUEST":17};
 
 export declare const ForwardRequest_Level: {"UNSPECIFIED":0,"NONE":1,"WEAK":2,"LINEARIZABLE":3,"STRONG":4};
+
+export interface BeginAttempt {
+  key: string;
+  number: number;
+}
+
+export declare const BeginAttemptSchema: Schema<BeginAttempt>;
 
 export interface Issuance {
   issuer: string;

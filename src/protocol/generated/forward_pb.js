@@ -26,6 +26,11 @@ const descriptor = {
          "oneof": [
           "mark"
          ]
+        },
+        "_startWithinMs": {
+         "oneof": [
+          "startWithinMs"
+         ]
         }
        },
        "fields": {
@@ -131,6 +136,18 @@ const descriptor = {
           "proto3_optional": true
          }
         },
+        "startWithinMs": {
+         "type": "uint32",
+         "id": 24,
+         "protoName": "start_within_ms",
+         "options": {
+          "proto3_optional": true
+         }
+        },
+        "attempt": {
+         "type": "BeginAttempt",
+         "id": 25
+        },
         "issuance": {
          "type": "Issuance",
          "id": 30
@@ -173,6 +190,18 @@ const descriptor = {
           "LEVEL_LINEARIZABLE": 3,
           "LEVEL_STRONG": 4
          }
+        }
+       }
+      },
+      "BeginAttempt": {
+       "fields": {
+        "key": {
+         "type": "string",
+         "id": 1
+        },
+        "number": {
+         "type": "uint32",
+         "id": 2
         }
        }
       },
@@ -604,6 +633,7 @@ const descriptor = {
 export const ForwardRequestSchema = { descriptor, name: '.stockade.v1.ForwardRequest' };
 export const ForwardRequest_Kind = {"UNSPECIFIED":0,"EXECUTE":1,"QUERY":2,"REQUEST":3,"LOAD":4,"LOAD_STEP":5,"TRANSACTION_OPEN":6,"TRANSACTION_RUN":7,"TRANSACTION_COMMIT":8,"TRANSACTION_ROLLBACK":9,"DESCRIBE":10,"STREAM_SAVE":11,"STREAM_RESUME":12,"READ_BEGIN":13,"RESULT_NEXT":14,"RESULT_CLOSE":15,"TRANSACTION_CLAIM":16,"MARKED_REQUEST":17};
 export const ForwardRequest_Level = {"UNSPECIFIED":0,"NONE":1,"WEAK":2,"LINEARIZABLE":3,"STRONG":4};
+export const BeginAttemptSchema = { descriptor, name: '.stockade.v1.BeginAttempt' };
 export const IssuanceSchema = { descriptor, name: '.stockade.v1.Issuance' };
 export const BatonClaimSchema = { descriptor, name: '.stockade.v1.BatonClaim' };
 export const ForwardHeaderSchema = { descriptor, name: '.stockade.v1.ForwardHeader' };

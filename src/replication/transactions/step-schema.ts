@@ -16,6 +16,9 @@ const name = Type.String({ maxLength: callerTextLengthMax });
 /** Who sends a step, and how long it may wait. See `WriteRequest`. */
 export const caller = { user: name, requestId: text, deadlineMs: timeMs };
 
+/** See `WriteRequest`. */
+export const startWithinMs = maybe(timeMs);
+
 /** What decides how long the statements of a step may run. */
 export const timeouts = {
   long: flag,
@@ -59,6 +62,8 @@ export const transactionStepSchema = kinds([
     /** The client's IP address. */
     address: maybe(name),
     foreignKeys: maybe(flag),
+    startWithinMs,
+    attempt: maybe(fields({ key: name, number: count() })),
     /**
      * Statements to run as soon as the transaction is open, which saves a round trip while it holds
      * the writer. The reply says whether they ran. If they are refused, it is rolled back.

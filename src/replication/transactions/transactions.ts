@@ -28,6 +28,7 @@ import {
 } from '#protocol/write-request.ts';
 import type { WritePath } from '#replication/write-path.ts';
 import { BatonTokens } from './baton-tokens.ts';
+import { BeginAttempts, superseded } from './begin-attempts.ts';
 import { IdleStreams } from './idle-streams.ts';
 import type { caller, transactionStepSchema } from './step-schema.ts';
 
@@ -174,6 +175,7 @@ export class LeaderTransactions {
   readonly #writes: WritePath;
   readonly #streams: IdleStreams;
   readonly #tokens = new BatonTokens();
+  readonly #attempts: BeginAttempts;
   readonly #random: Pick<Random, 'bytes'>;
   readonly #log: Pick<Logger, 'warn'>;
   #open: OpenTransaction | undefined;
@@ -184,6 +186,7 @@ export class LeaderTransactions {
 
   constructor(writes: WritePath, random: Pick<Random, 'bytes'>, log: Pick<Logger, 'warn'>) {
     this.#writes = writes;
+    this.#attempts = new BeginAttempts(writes.sequencer);
     this.#log = log;
     this.#random = random;
     this.#streams = new IdleStreams(
@@ -313,6 +316,10 @@ export class LeaderTransactions {
   }
 
   #begin(step: StepOf<'open'>, done: ReplyCallback): void {
+    if (step.attempt !== undefined && !this.#attempts.admit(step.user, step.attempt)) {
+      done(superseded);
+      return;
+    }
     const { sequencer, commitIndex, settings } = this.#writes;
     const random = Buffer.from(this.#random.bytes(idBytes)).toString('hex');
     // With the index, a later lookup can tell "never committed" from "committed so long ago that
@@ -441,6 +448,7 @@ export class LeaderTransactions {
   /** A request whose command has no statements, and only names the transaction. */
   #requestFor(step: TransactionStep, id: string, fields: Partial<Command>): WriteRequest {
     const { user, requestId, deadlineMs } = step;
+    const { startWithinMs, attempt } = step.kind === 'open' ? step : {};
     const command = encodeCommand({
       texts: [],
       statements: [],
@@ -452,8 +460,16 @@ export class LeaderTransactions {
       interactive: { id, timeMs: 0, seed: new Uint8Array(16) },
       ...fields,
     });
-    const render = renderBits.wanted;
-    return this.#writes.requestOf({ user, requestId, command, render, deadlineMs, long: true });
+    return this.#writes.requestOf({
+      user,
+      requestId,
+      command,
+      render: renderBits.wanted,
+      deadlineMs,
+      startWithinMs,
+      attempt,
+      long: true,
+    });
   }
 
   /** The sequencer calls it for every end but a commit, including rollbacks requested here. */
@@ -495,7 +511,7 @@ const describeTransaction = (transaction: OpenTransaction): ListedTransaction =>
 });
 
 const resultLabelOf = (reason: WriteRefusal): keyof LeaderTransactions['resultCounts'] => {
-  if (reason === clientRollback) return 'rolled_back';
+  if (reason === clientRollback || reason === superseded) return 'rolled_back';
   if (reason.code === 'timeout') return 'expired';
   return reason.code === 'statement_too_expensive' || reason.code === 'killed' ? 'killed' : 'lost';
 };

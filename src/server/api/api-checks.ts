@@ -11,6 +11,7 @@ import { runningQuerySchema } from '#http/service/query-schema.ts';
 import { resultSchema } from '#protocol/authorization-schema.ts';
 import {
   caller,
+  startWithinMs,
   timeMs,
   timeouts,
   transactionStepSchema,
@@ -50,7 +51,9 @@ export const apiServerChecks: ChildChecks<ApiService, NodeService & HostService>
     close: ignored,
   },
   calls: {
-    propose: shapeOf(fields({ ...caller, ...timeouts, command: bytes, render, frees: flag })),
+    propose: shapeOf(
+      fields({ ...caller, ...timeouts, startWithinMs, command: bytes, render, frees: flag }),
+    ),
     transact: shapeOf(transactionStepSchema),
     readIndex: shapeOf(Type.Enum(['linearizable', 'strong'])),
     forward: shapeOf(

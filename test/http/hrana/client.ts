@@ -5,6 +5,7 @@ import type { TestApiServer } from '../test-api-server.ts';
 interface HranaError {
   readonly code: string;
   readonly message: string;
+  readonly extended_code?: string;
 }
 
 export interface StreamResult {
@@ -40,6 +41,17 @@ export const batch = (texts: readonly (string | object)[], begin = 'BEGIN IMMEDI
         condition: { type: 'not', cond: { type: 'ok', step: texts.length + 1 } },
         stmt: { sql: 'ROLLBACK' },
       },
+    ],
+  },
+});
+
+/** What `@libsql/client` sends for the first statement of a transaction. */
+export const beginWith = (sql: string, type = 'ok', fields: object = {}): object => ({
+  type: 'batch',
+  batch: {
+    steps: [
+      { stmt: { sql: 'BEGIN IMMEDIATE', want_rows: false } },
+      { condition: { type, step: 0 }, stmt: { sql, ...fields } },
     ],
   },
 });

@@ -3,20 +3,9 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { eventually } from '#test/harness/wait.ts';
 import { openTestApiServer, testUsers } from '../test-api-server.ts';
-import { codesOf, execute, HranaClient } from './client.ts';
+import { beginWith, codesOf, execute, HranaClient } from './client.ts';
 
 const ids = 'SELECT group_concat(id ORDER BY id) FROM t';
-
-/** What `@libsql/client` sends for the first statement of a transaction. */
-const beginWith = (sql: string, type = 'ok', fields: object = {}): object => ({
-  type: 'batch',
-  batch: {
-    steps: [
-      { stmt: { sql: 'BEGIN IMMEDIATE', want_rows: false } },
-      { condition: { type, step: 0 }, stmt: { sql, ...fields } },
-    ],
-  },
-});
 
 const usersWith = (write: readonly string[]): string => {
   const rules = { perms: ['query', 'execute', 'transaction'], tables: { read: ['t'], write } };

@@ -209,7 +209,11 @@ test('version 1 runs each request on a stream of its own, and reports failures b
   const batchOf = (...texts: string[]) => ({
     batch: { steps: texts.map((sql) => ({ stmt: { sql } })) },
   });
-  const duplicate = { code: 'SQLITE_CONSTRAINT', message: 'UNIQUE constraint failed: parent.id' };
+  const duplicate = {
+    code: 'SQLITE_CONSTRAINT',
+    extended_code: 'SQLITE_CONSTRAINT_PRIMARYKEY',
+    message: 'UNIQUE constraint failed: parent.id',
+  };
   const { step_errors: errors } = await post(
     'batch',
     batchOf('BEGIN', insert(2), insert(1), 'COMMIT'),

@@ -32,8 +32,8 @@ export class Call {
     if (mark !== undefined) this.#headers['stockade-mark'] = mark;
   }
 
-  first(post: Post): Promise<Answer> {
-    return this.#send(post, this.#headers);
+  first(post: Post, headers: Record<string, string> = {}): Promise<Answer> {
+    return this.#send(post, { ...this.#headers, ...headers });
   }
 
   repeat(post: Post): Promise<Answer> {

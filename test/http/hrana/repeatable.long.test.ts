@@ -3,10 +3,15 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
-import { idempotencyKeysPerUserMax, repeatableResultBytesMax } from '#base/limits.ts';
+import {
+  idempotencyKeysPerUserMax,
+  payloadBytesMax,
+  repeatableResultBytesMax,
+} from '#base/limits.ts';
 import { refused } from '#protocol/write-request.ts';
+import { eventually } from '#test/harness/wait.ts';
 import { openTestApiServer, type TestApiServer, testUsers } from '../test-api-server.ts';
-import { batch, execute, HranaClient } from './client.ts';
+import { batch, beginWith, codesOf, execute, HranaClient } from './client.ts';
 import {
   Call,
   fetchMark,
@@ -97,6 +102,128 @@ test('every kind of write is applied once, and a repeat at another node gets its
   await db.run('DELETE FROM t');
   assert.equal((await failing.repeat(atLeader)).codes, 'SQLITE_CONSTRAINT ok');
   assert.equal(await count(), 0);
+});
+
+test('a write or BEGIN that waits for the writer until its deadline never runs', async (context) => {
+  const { leader, atLeader, atFollower, mark, count, begin } = await open(context);
+  leader.backend.startClock();
+  const applied = new Call([execute(insert)], { mark });
+  assert.equal((await applied.first(atLeader)).codes, 'ok ok');
+  const baton = await begin();
+  const deadline = { 'stockade-timeout-ms': '150' };
+  const calls = [
+    new Call([execute(insert)], { mark }),
+    new Call([batch([insert])], { mark }),
+    new Call([sequence(`${insert}; ${insert}`)], { mark }),
+    new Call([execute('BEGIN'), execute(insert)], { staysOpen: true }),
+    new Call([beginWith(insert)], { staysOpen: true }),
+  ];
+  const answers = [atLeader, atFollower].flatMap((post) =>
+    calls.map((call) => call.first(post, deadline)),
+  );
+  for (const { codes } of await Promise.all(answers)) assert.equal(codes, 'SQLITE_BUSY no final');
+  assert.equal((await new Call([execute('COMMIT')], { baton }).first(atLeader)).codes, 'ok ok');
+  assert.equal((await applied.repeat(atLeader)).codes, 'ok ok', 'the queue is empty after this');
+  assert.equal(await count(), 2);
+});
+
+test('a pipeline whose second write misses the deadline does not claim that nothing was applied', async (context) => {
+  const { leader, atLeader, mark, count, begin } = await open(context);
+  const { propose } = leader.backend;
+  leader.backend.startClock();
+  leader.backend.propose = async (proposal) => {
+    leader.backend.propose = propose;
+    const reply = await propose({ ...proposal, startWithinMs: undefined });
+    await begin();
+    return reply;
+  };
+  const call = new Call([execute(insert), execute(insert)], { mark });
+  const { codes } = await call.first(atLeader, { 'stockade-timeout-ms': '150' });
+  assert.deepEqual([codes, await count()], ['SQLITE_BUSY unknown final', 1]);
+});
+
+test('a later attempt at a BEGIN ends an earlier one, open or queued, and never the reverse', async (context) => {
+  const { leader, atLeader, atFollower, count, begin } = await open(context);
+  const numbered = (number: number) => ({ 'stockade-attempt': String(number) });
+  const commit = async (baton: string | null) =>
+    (await new Call([execute('COMMIT')], { baton }).first(atLeader)).codes;
+  const ended = 'TRANSACTION_ENDED no retry';
+  for (const requests of [[execute('BEGIN'), execute(insert)], [beginWith(insert)]]) {
+    const before = await count();
+    const call = new Call(requests, { staysOpen: true });
+    const lost = await call.first(atFollower, numbered(1));
+    const repeated = await call.first(atFollower, numbered(3));
+    assert.equal((await call.first(atLeader, numbered(2))).codes, ended);
+    assert.deepEqual(
+      [await commit(lost.baton), await commit(repeated.baton)],
+      ['TRANSACTION_CLOSED ok', 'ok ok'],
+    );
+    assert.equal((await call.first(atLeader, numbered(1))).codes, ended);
+
+    const holder = await begin();
+    const waiter = new Call(requests, { staysOpen: true });
+    const { transact: calls } = leader.backend.calls;
+    const queued = waiter.first(atFollower, numbered(1));
+    await eventually('it is queued', async () => leader.backend.calls.transact > calls);
+    const next = waiter.first(atLeader, numbered(2));
+    assert.equal((await queued).codes, ended);
+    assert.deepEqual([await commit(holder), await commit((await next).baton)], ['ok ok', 'ok ok']);
+    assert.equal(await count(), before + 3);
+  }
+});
+
+test("an attempt at a BEGIN does not end another user's with the same key", async (context) => {
+  const { leader, atLeader } = await open(context);
+  leader.writeAuthFile(JSON.stringify([...testUsers, { ...testUsers[0], username: 'second' }]));
+  leader.auth.reload();
+  leader.backend.startClock();
+  const call = new Call([beginWith(insert)], { staysOpen: true });
+  const { baton } = await call.first(atLeader, { 'stockade-attempt': '1' });
+  const headers = { 'stockade-attempt': '2', 'stockade-timeout-ms': '150' };
+  assert.equal((await call.first(postTo(leader, 'second'), headers)).codes, 'SQLITE_BUSY no final');
+  assert.equal((await new Call([execute('COMMIT')], { baton }).first(atLeader)).codes, 'ok ok');
+});
+
+test('a transaction beyond a limit of its own gets a code that invites no retry', async (context) => {
+  const { db } = await open(context);
+  const large = execute('INSERT INTO t(v) VALUES (?)', {
+    args: [{ type: 'text', value: 'x'.repeat(payloadBytesMax / 3) }],
+  });
+  await db.run('BEGIN');
+  const results = [...(await db.send(large)), ...(await db.send(large)), ...(await db.send(large))];
+  assert.deepEqual(codesOf(results), ['ok', 'ok', 'TRANSACTION_TOO_LARGE']);
+  assert.match(results[2]?.error?.message ?? '', /smaller transactions.*15728640 bytes/);
+  assert.equal(await db.run('COMMIT', 'ROLLBACK'), 'TRANSACTION_TOO_LARGE ok');
+  assert.equal(await db.value('SELECT count(*) FROM t'), '0');
+});
+
+test('an error has the extended code of SQLite, also when it is repeated', async (context) => {
+  const { db, atLeader, atFollower, mark } = await open(context);
+  await db.run(`CREATE TABLE c(u UNIQUE, n NOT NULL CHECK (n), now REFERENCES t,
+    later REFERENCES t DEFERRABLE INITIALLY DEFERRED)`);
+  await db.run('INSERT INTO c(u, n) VALUES (1, 1)');
+  for (const [values, extendedCode] of [
+    ['1, 1, NULL, NULL', 'SQLITE_CONSTRAINT_UNIQUE'],
+    ['2, NULL, NULL, NULL', 'SQLITE_CONSTRAINT_NOTNULL'],
+    ['2, 0, NULL, NULL', 'SQLITE_CONSTRAINT_CHECK'],
+    ['2, 1, 7, NULL', 'SQLITE_CONSTRAINT_FOREIGNKEY'],
+    ['2, 1, NULL, 7', 'SQLITE_CONSTRAINT_FOREIGNKEY'],
+    ['missing', undefined],
+  ]) {
+    const statement = execute(`INSERT INTO c VALUES (${values})`);
+    const call = new Call([statement], { mark });
+    const results = [
+      ...(await call.first(atLeader)).results,
+      ...(await call.repeat(atFollower)).results,
+      ...(await db.send(execute('BEGIN'), statement, execute('COMMIT'))),
+    ];
+    await db.run('ROLLBACK');
+    const codes = results.flatMap(({ error }) =>
+      error ? [[error.code, error.extended_code]] : [],
+    );
+    const expected = [extendedCode ? 'SQLITE_CONSTRAINT' : 'SQLITE_ERROR', extendedCode];
+    assert.deepEqual(codes, [expected, expected, expected]);
+  }
 });
 
 test("one user never gets another's result", async (context) => {

@@ -34,6 +34,7 @@ const clientTimeoutMs = 200;
 
 /** Short, so that requests expire in most runs. */
 const shortDeadlineMs = 400;
+const impatientMs = 20;
 
 const requestOf = (command: Command, { hasSlowFaults }: World): WriteRequest => ({
   user: command.user,
@@ -43,6 +44,8 @@ const requestOf = (command: Command, { hasSlowFaults }: World): WriteRequest => 
   limit: { ms: 15, name: 'the simulated limit' },
   // The check of availability needs the real deadline: a slow round trip takes half the short one.
   deadlineMs: hasSlowFaults ? proposeDeadlineMs / timeScale : shortDeadlineMs,
+  // Every tenth client gives up early. Its request must then never enter the log.
+  startWithinMs: !hasSlowFaults && command.id.endsWith('7') ? impatientMs : undefined,
 });
 
 /** One request or transaction of a client, at one node. */

@@ -29,6 +29,8 @@ const systemTests = [
 const timeSensitiveTests = [
   'clients/javascript/failover',
   'clients/python/failover',
+  'clients/python/module',
+  'clients/python/previous-release',
   'e2e/admission/admission-attacks',
   'e2e/api/forwarding',
   'e2e/api/long-reads',

@@ -3,6 +3,7 @@
 import os
 
 import pytest
+from relay import Relay
 
 import stockadedb
 
@@ -15,6 +16,18 @@ def login():
         "token": os.environ["DATABASE_TOKEN"],
         "ca": os.environ["DATABASE_CA"],
     }
+
+
+@pytest.fixture
+def connect(login):
+    """Connects with other arguments."""
+    return lambda **changes: stockadedb.connect(**{**login, **changes})
+
+
+@pytest.fixture
+def relay():
+    with Relay() as server:
+        yield server
 
 
 @pytest.fixture

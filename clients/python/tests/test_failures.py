@@ -14,17 +14,6 @@ INSERT = "INSERT INTO t (v) VALUES (random()) RETURNING id, v"
 
 
 @pytest.fixture
-def relay():
-    with Relay() as server:
-        yield server
-
-
-@pytest.fixture
-def connect(login):
-    return lambda **changes: stockadedb.connect(**{**login, **changes})
-
-
-@pytest.fixture
 def closed_url():
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))

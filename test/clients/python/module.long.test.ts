@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
 import { root } from '#test/structure/source-text.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 import { packWheel } from '../../../tools/package/python-wheel.mjs';
@@ -41,6 +42,8 @@ test('the client at one node', needsPython, async (t) => {
   await t.test('its tests pass', async () => {
     await installPython();
     const examples = { ['EXAMPLES']: isFullSize ? '1000' : '40' };
-    t.diagnostic(await run([python, '-m', 'pytest', '-q'], { ...variables, ...examples }));
+    const added = await stockade(['user', 'token', 'add', 'admin', '--data', cluster.directory]);
+    const env = { ...variables, ...examples, ['OTHER_TOKEN']: added.stdout.trim() };
+    t.diagnostic(await run([python, '-m', 'pytest', '-q'], env));
   });
 });

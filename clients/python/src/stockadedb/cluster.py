@@ -26,7 +26,8 @@ from .process import Stopwatch
 from .statement import Json, decode
 
 #: `write` is any statement outside a transaction that is not known to be a `read`.
-Purpose = Literal["read", "write", "begin", "step", "commit", "rollback"]
+#: `abort` is the rollback of a transaction whose baton a failed call may have used up.
+Purpose = Literal["read", "write", "begin", "step", "commit", "rollback", "abort"]
 
 #: No repeat begins later than this after the first failure.
 _REPEAT_SECONDS_MAX = 30
@@ -173,6 +174,9 @@ class _Call:
         self._headers = {"content-type": "application/json", "idempotency-key": key}
         if credential.token is not None:
             self._headers["authorization"] = f"Bearer {credential.token}"
+        if purpose == "abort":
+            # Only a repeat frees the writer with a used baton.
+            self._headers["stockade-repeat"] = "1"
         self._timeout = timeout
         self._age = Stopwatch()
         self._attempt_count = 0

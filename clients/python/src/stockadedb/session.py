@@ -90,12 +90,13 @@ class Session:
 
     def rollback(self) -> None:
         """Never fails: without its baton, the transaction can never be committed."""
-        baton = self._transaction and self._transaction.baton
+        transaction = self._transaction
         self._end()
-        if baton:
-            pipeline = {"baton": baton, "requests": [_CLOSE]}
+        if transaction is not None and transaction.baton:
+            purpose: Purpose = "abort" if transaction.failure else "rollback"
+            pipeline = {"baton": transaction.baton, "requests": [_CLOSE]}
             with contextlib.suppress(sqlite3.Error):
-                self._cluster.call("rollback", pipeline, min(self._timeout, _ROLLBACK_SECONDS_MAX))
+                self._cluster.call(purpose, pipeline, min(self._timeout, _ROLLBACK_SECONDS_MAX))
 
     def close(self) -> None:
         self.rollback()

@@ -25,7 +25,7 @@ import {
   stockadeSubject,
 } from './application.ts';
 import { type Bar, chartOf } from './chart.ts';
-import { type ClientOptions, compareClients } from './clients.ts';
+import { type ClientOptions, compareClients, type Deployment } from './clients.ts';
 import { type BenchCluster, startRqlite, startStockade, stopServers } from './clusters.ts';
 import { type ImportOptions, imports } from './imports.ts';
 import { migrations } from './migrations.ts';
@@ -377,11 +377,26 @@ const users = async ({ seconds, only }: Pick<Options, 'seconds' | 'only'>): Prom
   }
 };
 
-const client = async (options: ClientOptions): Promise<void> => {
-  const results = compareClients(await startNodes(3), join(directory, 'stockade'), options);
-  printHeadings('Workload', 'Alone, per s', 'CPU (µs)', 'With ours, per s', 'CPU (µs)', 'Ratio');
-  for await (const { name, alone, ours, ratio } of results)
-    printRow(name, alone.rate, alone.cpuUs, ours.rate, ours.cpuUs, ratio.toFixed(2));
+const client = async (options: ClientOptions & Pick<Options, 'commit'>): Promise<void> => {
+  const deployments: Deployment[] = [];
+  for (const commit of new Set([undefined, options.commit])) {
+    const build = await namedBuild(commit);
+    const name = `cluster-${deployments.length}`;
+    const cluster = await startNodes(3, build.programs, name);
+    deployments.push({ build, cluster, directory: join(directory, name) });
+  }
+  const time = (ms: number) => (ms < 100 ? ms.toPrecision(3) : ms);
+  for await (const { language, subjects, rows } of compareClients(deployments, options)) {
+    const headings = subjects.slice(1).flatMap((name) => [`${name} (ms)`, 'Ratio']);
+    printHeadings(language, 'Time (ms)', "Client's CPU (ms)", ...headings);
+    for await (const { name, figures } of rows) {
+      const cells = figures.flatMap((one, at) => [
+        time(one.ms),
+        at === 0 ? time(one.cpuMs) : one.ratio.toFixed(2),
+      ]);
+      printRow(name, ...cells);
+    }
+  }
 };
 
 const vectors = async ({ libsqlRows }: { readonly libsqlRows: number }): Promise<void> => {
@@ -422,8 +437,13 @@ program
   .action(application);
 program
   .command('client')
-  .description('@libsql/client with stockadedb-client, beside the same alone, on three nodes')
-  .option('--only <regex>', 'of reads, transactions and inserts, run those that match', '')
+  .description('the time of a call with our clients for JavaScript and Python, on three nodes')
+  .option('--commit <commit>', "compare with this commit's clients and nodes")
+  .option(
+    '--postgres <url>',
+    'compare Python with this database, whose tables rates_* are replaced',
+  )
+  .option('--only <regex>', 'run the workloads that match, as in "Python: A read"', '')
   .option('--seconds <n>', 'length of each run', Number, 3)
   .option('--rounds <n>', 'runs of each workload, of which the median counts', Number, 5)
   .action(client);

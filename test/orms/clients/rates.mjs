@@ -1,12 +1,14 @@
-// Measures @libsql/client alone, or with stockadedb-client. tools/bench/clients.ts sends the jobs.
+// Measures @libsql/client alone, at the URL in its argument, or with the stockadedb-client in
+// CLIENT_SOURCES. tools/bench/clients.ts sends the jobs.
+import { createInterface } from 'node:readline';
 import { createClient } from '@libsql/client';
-import { connection } from '../../../clients/javascript/src/connection.ts';
 
-const [subject, leaderUrl] = process.argv.slice(2);
-const { DATABASE_URLS: urls, DATABASE_TOKEN: token, NODE_EXTRA_CA_CERTS: ca } = process.env;
+const [leaderUrl] = process.argv.slice(2);
+const { DATABASE_URLS: urls, DATABASE_TOKEN: token, DATABASE_CA: ca } = process.env;
 const concurrency = 64;
+const { connection } = await import(`${process.env.CLIENT_SOURCES}/javascript/src/connection.ts`);
 const db = createClient(
-  subject === 'alone'
+  leaderUrl
     ? { url: leaderUrl, authToken: token, concurrency }
     : connection({ urls, token, ca, concurrency }),
 );
@@ -15,17 +17,24 @@ await db.executeMultiple(`CREATE TABLE IF NOT EXISTS rates (id INTEGER PRIMARY K
 
 const read = { sql: 'SELECT * FROM rates WHERE id = ?', args: [1] };
 const insert = { sql: 'INSERT INTO rates (n) VALUES (?)', args: [1] };
+const inserts = Array.from({ length: 10_000 }, (_, at) => ({ ...insert, args: [at] }));
 const workloads = {
-  reads: () => db.execute(read),
-  inserts: () => db.execute(insert),
-  transactions: async () => {
+  read: () => db.execute(read),
+  insert: () => db.execute(insert),
+  transaction: async () => {
     const tx = await db.transaction();
     for (const statement of [read, insert, insert]) await tx.execute(statement);
     await tx.commit();
   },
+  'db.batch': () => db.batch(inserts, 'write'),
+  'tx.batch': async () => {
+    const tx = await db.transaction();
+    await tx.batch(inserts);
+    await tx.commit();
+  },
 };
 
-const runJob = async ({ workload, loops, seconds }) => {
+const runJob = async ({ workload, loops = 1, seconds }) => {
   const startMs = performance.now();
   const startCpu = process.cpuUsage();
   let count = 0;
@@ -34,9 +43,9 @@ const runJob = async ({ workload, loops, seconds }) => {
   };
   await Promise.all(Array.from({ length: loops }, loop));
   const { user, system } = process.cpuUsage(startCpu);
-  return { rate: (1000 * count) / (performance.now() - startMs), cpuUs: (user + system) / count };
+  return { ms: (performance.now() - startMs) / count, cpuMs: (user + system) / 1000 / count };
 };
 
-process.on('message', async (job) => process.send(await runJob(job)));
-process.on('disconnect', () => process.exit());
-process.send('ready');
+process.stdout.write('{}\n');
+for await (const line of createInterface(process.stdin))
+  process.stdout.write(`${JSON.stringify(await runJob(JSON.parse(line)))}\n`);

@@ -19,7 +19,6 @@ DOCUMENTED_FAILURES = {
     "SameNamedSchemaTableTest": "documented: there is no ATTACH",
     "test_non_default_isolation_level": "documented: there is no READ UNCOMMITTED",
     "test_dialect_user_setting_is_restored": "documented: there is no READ UNCOMMITTED",
-    "Infinity cannot be a parameter": "documented: infinity cannot be a parameter",
 }
 
 

@@ -1,6 +1,7 @@
 """The tests run against a node that test/clients/python starts, and names in the environment."""
 
 import os
+from urllib.parse import urlsplit
 
 import pytest
 from relay import Relay
@@ -28,6 +29,13 @@ def connect(login):
 def relay():
     with Relay() as server:
         yield server
+
+
+@pytest.fixture
+def url(login):
+    """The same login for SQLAlchemy. The first host is down."""
+    host = urlsplit(login["urls"]).netloc
+    return f"sqlite+stockade://:{login['token']}@127.0.0.1:1?host={host}&ca={login['ca']}"
 
 
 @pytest.fixture

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import sqlite3
+import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -17,13 +18,17 @@ SCHEMA = """
     DELETE FROM child; DELETE FROM parent;
 """
 
+MODES = [{}, {"isolation_level": None}]
+if sys.version_info >= (3, 12):
+    MODES += [{"autocommit": True}, {"autocommit": False}]
+
 keys = st.integers(1, 3)
 values = st.one_of(
     st.sampled_from(
         [None, True, 13, 2**63 - 1, -(2**63), 2**63, -0.0, float("nan"), b"", "\ud800"]
     ),
     keys,
-    st.floats(allow_infinity=False, allow_nan=False),
+    st.floats(allow_nan=False),
     st.text(max_size=5),
     st.binary(max_size=5).map(bytearray),
 )
@@ -120,16 +125,18 @@ def run(sql):
     deadline=None,
     suppress_health_check=list(HealthCheck),
 )
-@given(st.sampled_from(["", None]), st.lists(calls, min_size=6, max_size=14))
-@example("", [run("SAVEPOINT a"), run("INSERT INTO parent (v) VALUES (1)"), run("RELEASE a")])
-@example("", [run("BEGIN"), run("SAVEPOINT a"), run("RELEASE a"), run("ROLLBACK TO a")])
-def test_the_same_calls_have_the_same_effects(login, isolation_level, series):
-    expected = sqlite3.connect(":memory:", isolation_level=isolation_level)
+@given(st.sampled_from(MODES), st.lists(calls, min_size=6, max_size=14))
+@example({}, [run("SAVEPOINT a"), run("INSERT INTO parent (v) VALUES (1)"), run("RELEASE a")])
+@example({}, [run("BEGIN"), run("SAVEPOINT a"), run("RELEASE a"), run("ROLLBACK TO a")])
+def test_the_same_calls_have_the_same_effects(login, mode, series):
+    expected = sqlite3.connect(":memory:")
     expected.execute("PRAGMA foreign_keys=ON")
-    actual = stockadedb.connect(**login, isolation_level=isolation_level)
+    actual = stockadedb.connect(**login)
     with contextlib.closing(expected), contextlib.closing(actual):
-        expected.executescript(SCHEMA)
-        actual.executescript(SCHEMA)
+        for connection in expected, actual:
+            connection.executescript(SCHEMA)
+            for name, value in mode.items():
+                setattr(connection, name, value)
         ending = [("rollback",), run("SELECT * FROM parent"), run("SELECT * FROM child")]
         for call in series + ending:
             assert observe(actual, call) == observe(expected, call), call

@@ -1,6 +1,8 @@
 """What an application does with the dialect. compliance/ runs SQLAlchemy's own tests."""
 
 import logging
+import math
+import random
 import sqlite3
 from urllib.parse import urlsplit
 
@@ -28,12 +30,6 @@ class Book(Base):
     author: orm.Mapped[int] = orm.mapped_column(
         sa.ForeignKey("author.id", ondelete="CASCADE", deferrable=True, initially="DEFERRED")
     )
-
-
-@pytest.fixture
-def url(login):
-    host = urlsplit(login["urls"]).netloc
-    return f"sqlite+stockade://:{login['token']}@127.0.0.1:1?host={host}&ca={login['ca']}"
 
 
 @pytest.fixture(params=["false", "true"])
@@ -78,6 +74,65 @@ def test_tables_are_reflected(engine):
     assert (key.target_fullname, key.ondelete) == ("author.id", "CASCADE")
 
 
+def test_the_short_scheme_and_a_token_file_log_in(login, tmp_path):
+    (tmp_path / "token").write_text(login["token"] + "\n")
+    host = urlsplit(login["urls"]).netloc
+    engine = sa.create_engine(f"stockade://{host}?ca={login['ca']}&token_file={tmp_path}/token")
+    with engine.connect() as connection:
+        assert connection.scalar(sa.select(sa.literal(-math.inf))) == -math.inf
+
+
+def add_all(url, table, rows):
+    """Returns the key that each object got, and the number of statements."""
+
+    class Item:
+        def __init__(self, row):
+            vars(self).update(row)
+
+    orm.registry().map_imperatively(Item, table)
+    engine, statements = sa.create_engine(url), []
+    sa.event.listen(engine, "before_cursor_execute", lambda *_: statements.append(1))
+    with orm.Session(engine) as session, session.begin():
+        items = [Item(row) for row in rows]
+        session.add_all(items)
+        session.flush()
+        return [item.id for item in items], len(statements)
+
+
+def item_table(*columns):
+    key = sa.Column("id", sa.Integer, primary_key=True)
+    return sa.Table("item", sa.MetaData(), key, sa.Column("v"), *columns)
+
+
+@pytest.mark.parametrize(
+    "definition",
+    [
+        "(id INTEGER PRIMARY KEY, v UNIQUE)",
+        "(id INTEGER PRIMARY KEY AUTOINCREMENT, v)",
+        "(id INT PRIMARY KEY DEFAULT (random()), v)",
+        "(id INTEGER PRIMARY KEY DEFAULT (random()), v) WITHOUT ROWID",
+    ],
+)
+def test_add_all_inserts_many_rows_at_once_and_each_gets_its_own_key(db, url, definition):
+    db.execute(f"CREATE TABLE item {definition}")
+    values = random.Random(1).sample(range(1000), 250)
+    keys, statement_count = add_all(url, item_table(), [{"v": value} for value in values])
+    assert dict(zip(keys, values, strict=True)) == dict(db.execute("SELECT id, v FROM item"))
+    assert statement_count == 3
+
+
+def test_add_all_puts_fewer_large_rows_into_a_statement(db, url):
+    db.execute("CREATE TABLE item (id INTEGER PRIMARY KEY, v)")
+    assert add_all(url, item_table(), [{"v": "x" * 400_000}] * 3) == ([1, 2, 3], 2)
+
+
+def test_a_default_that_reads_the_table_sees_the_earlier_objects_of_add_all(db, url):
+    db.execute("CREATE TABLE item (id INTEGER PRIMARY KEY, v, place)")
+    count = sa.select(sa.func.count()).select_from(sa.table("item")).scalar_subquery()
+    add_all(url, item_table(sa.Column("place", default=count)), [{"v": 1}] * 3)
+    assert db.execute("SELECT place FROM item").fetchall() == [(0,), (1,), (2,)]
+
+
 def test_the_token_is_in_no_repr_log_or_error(login, url, caplog):
     caplog.set_level(logging.DEBUG, "sqlalchemy")
     engine = sa.create_engine(url, echo="debug", echo_pool="debug")
@@ -101,7 +156,7 @@ def upgrade():
 """
 
 
-def test_alembic_rebuilds_a_parent_with_the_options_of_the_guide(db, url, tmp_path):
+def test_alembic_rebuilds_a_parent_with_the_option_of_the_guide(db, url, tmp_path):
     Base.metadata.create_all(sa.create_engine(url))
     db.executescript("INSERT INTO author VALUES (1, 'Ada', x''); INSERT INTO book VALUES (1, 1)")
     config = Config(tmp_path / "alembic.ini")
@@ -114,9 +169,10 @@ def test_alembic_rebuilds_a_parent_with_the_options_of_the_guide(db, url, tmp_pa
         command.upgrade(config, "head")
 
     # The failure leaves nothing, not even the copy, so the next attempt works.
-    with pytest.raises(sa.exc.IntegrityError, match="rows of book"):
-        upgrade("begin_before_read=true")
-    upgrade("begin_before_read=true&foreign_keys=false")
+    with pytest.raises(sa.exc.IntegrityError, match=r"rows of book.*foreign_keys=false"):
+        upgrade("foreign_keys=true")
+    assert db.execute("SELECT * FROM sqlite_schema WHERE name LIKE '%tmp%'").fetchall() == []
+    upgrade("foreign_keys=false")
     assert db.execute("SELECT * FROM book").fetchall() == [(1, 1)]
     assert db.execute("SELECT * FROM alembic_version").fetchall() == [("rebuild",)]
     with pytest.raises(sqlite3.IntegrityError, match="NOT NULL"):

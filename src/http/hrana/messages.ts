@@ -77,8 +77,11 @@ const sqlSource = { sql: optional(text), sql_id: optional(int32) };
 const value = taggedUnion([
   Type.Object({ type: Type.Literal('null') }),
   Type.Object({ type: Type.Literal('text'), value: text }),
-  // Django's backend sends `real`.
-  Type.Object({ type: Type.Enum(['float', 'real']), value: Type.Number() }),
+  // Django's backend sends `real`. JSON has no infinity, so that is a string, as in ProtoJSON.
+  Type.Object({
+    type: Type.Enum(['float', 'real']),
+    value: Type.Union([Type.Number(), Type.Enum(['Infinity', '-Infinity'])]),
+  }),
   Type.Object({
     type: Type.Literal('integer'),
     value: Type.String({ format: 'int64', title: 'a decimal string within 64 bits' }),
@@ -300,7 +303,8 @@ const sqlSourceFrom = (
 const valueFrom = (json: Type.Static<typeof value>): Value => {
   if (json.type === 'null') return null;
   if (json.type === 'integer') return BigInt(json.value);
-  if (json.type !== 'blob') return json.value;
+  if (json.type === 'text') return json.value;
+  if (json.type !== 'blob') return Number(json.value);
   const isMisplaced = typeof json.base64 !== 'string' && (json.value ?? null) !== null;
   const unpadded = (json.base64 ?? '').replace(/={1,2}$/, '');
   const blob = Buffer.from(unpadded, 'base64');

@@ -41,7 +41,7 @@ test('the client at one node', needsPython, async (t) => {
 
   await t.test('its tests pass', async () => {
     await installPython();
-    const examples = { ['EXAMPLES']: isFullSize ? '1000' : '40' };
+    const examples = isFullSize ? { ['EXAMPLES']: '1000', ['FULL_SIZE']: '1' } : { ['EXAMPLES']: '40' };
     const added = await stockade(['user', 'token', 'add', 'admin', '--data', cluster.directory]);
     const env = { ...variables, ...examples, ['OTHER_TOKEN']: added.stdout.trim() };
     t.diagnostic(await run([python, '-m', 'pytest', '-q'], env));

@@ -664,6 +664,7 @@ test('nothing of a malformed pipeline runs', async (context) => {
     { type: 'integer', value: '9223372036854775808' },
     { type: 'integer', value: 1 },
     { type: 'float', value: null },
+    { type: 'float', value: 'NaN' },
     { type: 'text', value: '\ud800' },
     ...[
       '!!',

@@ -4,11 +4,13 @@
 >>> with db:
 ...     db.execute("INSERT INTO note (text) VALUES (?)", ("hello",))
 
-The exceptions, constructors and adapters are those of `sqlite3` itself, so code that catches
-`sqlite3.IntegrityError` or calls `sqlite3.register_adapter` works unchanged.
+The exceptions, constructors, adapters and converters are those of `sqlite3` itself, so code that
+catches `sqlite3.IntegrityError` or calls `sqlite3.register_adapter` works unchanged.
 """
 
 from sqlite3.dbapi2 import (
+    PARSE_COLNAMES,
+    PARSE_DECLTYPES,
     Binary,
     DatabaseError,
     DataError,
@@ -26,11 +28,13 @@ from sqlite3.dbapi2 import (
     Timestamp,
     TimestampFromTicks,
     Warning,
+    complete_statement,
     register_adapter,
+    register_converter,
 )
 
 from .connection import Connection
-from .cursor import Cursor, Row
+from .cursor import LEGACY_TRANSACTION_CONTROL, Cursor, Row
 from .errors import OutcomeUnknownError, ResultLostError, RetryableError
 
 apilevel = "2.0"
@@ -39,10 +43,14 @@ paramstyle = "qmark"
 threadsafety = 1
 #: Every server that this module works with has at least this version of SQLite.
 sqlite_version_info = (3, 54, 0)
+sqlite_version = "3.54.0"
 
 connect = Connection
 
 __all__ = [
+    "LEGACY_TRANSACTION_CONTROL",
+    "PARSE_COLNAMES",
+    "PARSE_DECLTYPES",
     "Binary",
     "Connection",
     "Cursor",
@@ -66,6 +74,8 @@ __all__ = [
     "Timestamp",
     "TimestampFromTicks",
     "Warning",
+    "complete_statement",
     "connect",
     "register_adapter",
+    "register_converter",
 ]

@@ -11,10 +11,13 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from .cluster import Cluster
+from .converters import Converter
 from .credentials import Credentials, Path
-from .cursor import Cursor
+from .cursor import LEGACY_TRANSACTION_CONTROL, Cursor
+from .errors import RetryableError, partly_applied
+from .functions import Kind, Registrations
 from .session import Session
-from .statement import Parameters
+from .statement import Parameters, statement_from
 
 
 class Connection:
@@ -34,13 +37,51 @@ class Connection:
         key: the file of its private key, unless `cert` has that too.
         timeout: the deadline of each request in seconds, with all its waits and repeats.
         isolation_level: None turns implicit transactions off.
+        autocommit: as in Python 3.12. With False, even a read makes other writes wait until the
+            next commit or rollback.
         foreign_keys: the first value of `PRAGMA foreign_keys`.
         check_same_thread: if False, other threads may use the connection, one call at a time.
+        detect_types: `PARSE_DECLTYPES`, `PARSE_COLNAMES` or both, for `register_converter`.
+        factory: a subclass of `Connection` to create instead.
+        cached_statements: ignored.
+        uri: ignored.
 
     Raises:
         ValueError: an argument is invalid. The message never quotes it.
         OSError: a file cannot be read, or is not a certificate or its key.
     """
+
+    # As in `sqlite3`, setting any other attribute is an error.
+    __slots__ = (
+        "__weakref__",
+        "_autocommit",
+        "_blocks",
+        "_detect_types",
+        "_isolation_level",
+        "_lock",
+        "_registrations",
+        "_session",
+        "_thread",
+        "row_factory",
+        "text_factory",
+    )
+
+    # An optional extension of DB-API 2.0.
+    Warning = sqlite3.Warning
+    Error = sqlite3.Error
+    InterfaceError = sqlite3.InterfaceError
+    DatabaseError = sqlite3.DatabaseError
+    DataError = sqlite3.DataError
+    OperationalError = sqlite3.OperationalError
+    IntegrityError = sqlite3.IntegrityError
+    InternalError = sqlite3.InternalError
+    ProgrammingError = sqlite3.ProgrammingError
+    NotSupportedError = sqlite3.NotSupportedError
+
+    def __new__(cls, *_: Any, factory: type[Connection] | None = None, **__: Any) -> Connection:
+        if factory is not None and not (isinstance(factory, type) and issubclass(factory, cls)):
+            raise TypeError("factory must be a subclass of stockadedb.Connection")
+        return super().__new__(factory or cls)
 
     def __init__(
         self,
@@ -53,8 +94,13 @@ class Connection:
         key: Path | None = None,
         timeout: float = 120,
         isolation_level: str | None = "",
+        autocommit: bool | int = LEGACY_TRANSACTION_CONTROL,
         foreign_keys: bool = True,
         check_same_thread: bool = True,
+        detect_types: int = 0,
+        factory: type[Connection] | None = None,
+        cached_statements: int = 128,
+        uri: bool = False,
     ) -> None:
         if not timeout > 0:
             raise ValueError("The timeout must be a positive number of seconds")
@@ -62,11 +108,18 @@ class Connection:
         credentials = Credentials(token=token, token_file=token_file, ca=ca, cert=cert, key=key)
         cluster = Cluster(url_list, credentials)
         self.row_factory: Callable[[Any, tuple[Any, ...]], Any] | None = None
+        self.text_factory: Converter = str
+        self._detect_types = detect_types
+        self._registrations = Registrations(tuple(url_list))
+        #: For each thread, the session's `commit_count` at the start of each open `with` block.
+        self._blocks: dict[int, list[int]] = {}
         #: None once the connection is closed.
         self._session: Session | None = Session(cluster, timeout, foreign_keys)
         self._thread = threading.get_ident() if check_same_thread else None
         self._lock = threading.RLock()
+        self._autocommit: bool | int = LEGACY_TRANSACTION_CONTROL
         self.isolation_level = isolation_level
+        self.autocommit = autocommit
         # A transaction that is forgotten would keep other writes waiting. No request can be made
         # while the interpreter exits.
         weakref.finalize(self, _close_in, os.getpid(), self._session).atexit = False
@@ -84,13 +137,44 @@ class Connection:
     def isolation_level(self, level: str | None) -> None:
         if level is None:
             self.commit()
-        elif level.upper() not in ("", "DEFERRED", "IMMEDIATE", "EXCLUSIVE"):
-            raise ValueError("isolation_level must be '', 'DEFERRED', 'IMMEDIATE' or 'EXCLUSIVE'")
+        elif not isinstance(level, str):
+            raise TypeError("isolation_level must be str or None")
+        elif (level := str.upper(level)) not in ("", "DEFERRED", "IMMEDIATE", "EXCLUSIVE"):
+            raise ValueError(
+                "isolation_level string must be '', 'DEFERRED', 'IMMEDIATE', or 'EXCLUSIVE'"
+            )
         self._isolation_level = level
 
-    def cursor(self) -> Cursor:
+    @property
+    def autocommit(self) -> bool | int:
+        """True or False overrides `isolation_level`. Setting it to True commits.
+
+        With False, a transaction is always open, but its BEGIN is sent with its first statement.
+        With True, `commit` and `rollback` do nothing.
+        """
+        return self._autocommit
+
+    @autocommit.setter
+    def autocommit(self, mode: bool | int) -> None:
+        if not isinstance(mode, bool) and mode != LEGACY_TRANSACTION_CONTROL:
+            raise ValueError(
+                "autocommit must be True, False, or sqlite3.LEGACY_TRANSACTION_CONTROL"
+            )
+        with self._in_use() as session:
+            if mode is True:
+                session.commit()
+            elif mode is False and not session.in_transaction:
+                session.begin()
+            self._autocommit = mode
+
+    def cursor(self, factory: Callable[[Connection], Cursor] = Cursor) -> Cursor:
         self._open_session()
-        return Cursor(self)
+        cursor = factory(self)
+        if not issubclass(type(cursor), Cursor):
+            raise TypeError(f"factory must return a cursor, not {type(cursor).__name__}")
+        if self.row_factory is not None:
+            cursor.row_factory = self.row_factory
+        return cursor
 
     def execute(self, sql: str, parameters: Parameters = (), /) -> Cursor:
         return self.cursor().execute(sql, parameters)
@@ -103,13 +187,11 @@ class Connection:
 
     def commit(self) -> None:
         """Commits an open transaction. After an error, call `rollback`."""
-        with self._in_use() as session:
-            session.commit()
+        self._end_transaction("COMMIT")
 
     def rollback(self) -> None:
         """Ends an open transaction. It succeeds even if no node can be reached."""
-        with self._in_use() as session:
-            session.rollback()
+        self._end_transaction("ROLLBACK")
 
     def close(self) -> None:
         """Rolls back an open transaction."""
@@ -118,18 +200,83 @@ class Connection:
                 self._session = None
                 session.close()
 
+    def create_function(
+        self, name: str, narg: int, func: object, *, deterministic: bool = False
+    ) -> None:
+        """Accepts the function, though SQL that calls it fails. Likewise the next three methods.
+
+        It warns if the server has a function of that name, which SQL then calls instead.
+        """
+        self._register("function", name, func)
+
+    def create_aggregate(self, name: str, n_arg: int, aggregate_class: object) -> None:
+        self._register("function", name, aggregate_class)
+
+    def create_window_function(self, name: str, num_params: int, aggregate_class: object) -> None:
+        self._register("function", name, aggregate_class)
+
+    def create_collation(self, name: str, callback: object) -> None:
+        self._register("collation", name, callback)
+
+    def set_authorizer(self, authorizer_callback: object) -> None:
+        """Accepts only None. Ignoring a callback would drop a check that the program relies on."""
+        self._refuse_callback(authorizer_callback)
+
+    def set_progress_handler(self, progress_handler: object, n: int) -> None:
+        self._refuse_callback(progress_handler)
+
+    def set_trace_callback(self, trace_callback: object) -> None:
+        self._refuse_callback(trace_callback)
+
     def __enter__(self) -> Connection:
-        self._open_session()
+        commit_count = self._open_session().commit_count
+        self._blocks.setdefault(threading.get_ident(), []).append(commit_count)
         return self
 
-    def __exit__(self, error_type: type[BaseException] | None, *_: object) -> None:
-        """Commits, or rolls back after an exception. As in `sqlite3`, it does not close."""
-        try:
-            if error_type is None:
-                self.commit()
-        finally:
-            if self.in_transaction:
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        """Commits, or rolls back after an exception. As in `sqlite3`, it does not close.
+
+        A block that has committed a part, such as DDL before its first write, must not be run
+        again. It therefore raises `PARTLY_APPLIED` in place of `RetryableError`.
+        """
+        counts = self._blocks.pop(threading.get_ident(), [])
+        commit_count = counts.pop() if counts else None
+        if counts:
+            self._blocks[threading.get_ident()] = counts
+        has_committed = commit_count not in (None, self._open_session().commit_count)
+        if error is None:
+            try:
+                return self.commit()
+            except BaseException as failure:
                 self.rollback()
+                if not (has_committed and isinstance(failure, RetryableError)):
+                    raise
+                raise partly_applied("The block") from failure
+        self.rollback()
+        if has_committed and isinstance(error, RetryableError):
+            raise partly_applied("The block") from error
+
+    @property
+    def _begins_implicitly(self) -> bool:
+        return self._autocommit == LEGACY_TRANSACTION_CONTROL and self._isolation_level is not None
+
+    def _end_transaction(self, verb: str) -> None:
+        with self._in_use() as session:
+            if self._autocommit is False:
+                session.control(statement_from(verb))
+                session.begin()
+            elif self._autocommit is not True and session.in_transaction:
+                session.control(statement_from(verb))
+
+    def _register(self, kind: Kind, name: str, callback: object) -> None:
+        with self._in_use() as session:
+            if callback is not None:
+                self._registrations.add(session, kind, name)
+
+    def _refuse_callback(self, callback: object) -> None:
+        self._open_session()
+        if callback is not None:
+            raise sqlite3.NotSupportedError("Python cannot run on the server, so no callback can")
 
     def _open_session(self) -> Session:
         if self._session is None:
@@ -143,7 +290,11 @@ class Connection:
     @contextlib.contextmanager
     def _in_use(self) -> Iterator[Session]:
         with self._lock:
-            yield self._open_session()
+            try:
+                yield self._open_session()
+            except sqlite3.OperationalError as error:
+                self._registrations.explain(error)
+                raise
 
 
 def _close_in(process: int, session: Session) -> None:

@@ -5,47 +5,82 @@ from __future__ import annotations
 import contextlib
 import itertools
 import sqlite3
+import string
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from .batches import batches_of
-from .errors import RetryableError, error_from
+from .converters import Converter, column_converter, column_name, convert_row
+from .errors import RetryableError, partly_applied
 from .session import Session, is_control
-from .statement import Parameters, Statement, split_script
+from .statement import Parameters, Statement, split_script, statement_from
 
 if TYPE_CHECKING:
     from .connection import Connection
+
+#: The default of `Connection.autocommit`. `sqlite3` has this constant only since Python 3.12.
+LEGACY_TRANSACTION_CONTROL = -1
+
+_ASCII_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
 
 
 class Cursor:
     """As `sqlite3.Cursor`. All rows of a result are read when its statement runs."""
 
+    # As in `sqlite3`, setting any other attribute is an error.
+    __slots__ = (
+        "__weakref__",
+        "_connection",
+        "_converters",
+        "_description",
+        "_lastrowid",
+        "_rowcount",
+        "_rows",
+        "arraysize",
+        "row_factory",
+    )
+
     def __init__(self, connection: Connection) -> None:
-        self.connection = connection
-        self.row_factory: Any = connection.row_factory
+        self._connection = connection
+        self.row_factory: Any = None
         self.arraysize = 1
-        self.description: tuple[tuple[Any, ...], ...] | None = None
-        self.rowcount = -1
-        self.lastrowid: int | None = None
+        self._description: tuple[tuple[Any, ...], ...] | None = None
+        self._converters: list[Converter | None] = []
+        self._rowcount = -1
+        self._lastrowid: int | None = None
         #: None once the cursor is closed.
         self._rows: Iterator[list[Any]] | None = iter(())
+
+    @property
+    def connection(self) -> Connection:
+        return self._connection
+
+    @property
+    def description(self) -> tuple[tuple[Any, ...], ...] | None:
+        return self._description
+
+    @property
+    def rowcount(self) -> int:
+        return self._rowcount
+
+    @property
+    def lastrowid(self) -> int | None:
+        return self._lastrowid
 
     def execute(self, sql: str, parameters: Parameters = (), /) -> Cursor:
         """Runs one statement. INSERT, UPDATE, DELETE and REPLACE first begin a transaction."""
         with self._in_use() as session:
-            statement = Statement(sql)
+            statement = statement_from(sql)
             if is_control(statement):
                 statement.bind(parameters)
                 session.control(statement)
             elif statement.verb:
                 with self._implicit_transaction(session, statement):
                     [result] = session.run([(statement, statement.bind(parameters))])
-                self.description = (
-                    tuple((col["name"], *[None] * 6) for col in result["cols"]) or None
-                )
-                self.rowcount = result["affected_row_count"] if statement.changes_rows else -1
+                self._describe(result["cols"])
+                self._rowcount = result["affected_row_count"] if statement.changes_rows else -1
                 self._rows = iter(result["rows"])
-            self.lastrowid = session.last_rowid
+            self._lastrowid = session.last_rowid
         return self
 
     def executemany(self, sql: str, parameters: Iterable[Parameters], /) -> Cursor:
@@ -59,14 +94,20 @@ class Cursor:
                 steps = ((statement, statement.bind(one)) for one in parameters)
                 for batch in batches_of(steps, session.in_transaction):
                     count += sum(result["affected_row_count"] for result in session.run(batch))
-            self.rowcount = count if statement.changes_rows else -1
+            self._rowcount = count if statement.changes_rows else -1
         return self
 
     def executescript(self, script: str, /) -> Cursor:
-        """Commits, and runs the statements up to the first error. It begins no transaction."""
+        """Runs the statements up to the first error. It begins no transaction.
+
+        As in `sqlite3`, it first commits, unless the connection's `autocommit` is set.
+        """
+        if "\0" in script:
+            raise ValueError("embedded null character")
         statements = filter(lambda one: one.verb, map(Statement, split_script(script)))
         with self._in_use() as session, _several_requests(session):
-            session.commit()
+            if self.connection.autocommit == LEGACY_TRANSACTION_CONTROL:
+                session.commit()
             for are_control, group in itertools.groupby(statements, is_control):
                 if are_control:
                     for statement in group:
@@ -84,7 +125,7 @@ class Cursor:
         return list(itertools.islice(self, self.arraysize if size is None else size))
 
     def fetchall(self) -> list[Any]:
-        if self.row_factory is None:
+        if self.row_factory is None and not self._converts:
             # This saves several calls for each row of a large result.
             return list(map(tuple, self._open_rows()))
         return list(self)
@@ -94,6 +135,8 @@ class Cursor:
 
     def __next__(self) -> Any:
         row = tuple(next(self._open_rows()))
+        if self._converts:
+            row = convert_row(row, self._converters, self._connection.text_factory)
         # `sqlite3.Row` accepts only its own cursors.
         factory = Row if self.row_factory is sqlite3.Row else self.row_factory
         return row if factory is None else factory(self, row)
@@ -107,6 +150,17 @@ class Cursor:
     def setoutputsize(self, size: object, column: object = None, /) -> None:
         """Does nothing, as DB-API 2.0 allows."""
 
+    @property
+    def _converts(self) -> bool:
+        return bool(self._converters) or self._connection.text_factory is not str
+
+    def _describe(self, columns: list[dict[str, Any]]) -> None:
+        detect_types = self._connection._detect_types
+        names = (column_name(column, detect_types) for column in columns)
+        self._description = tuple((name, *[None] * 6) for name in names) or None
+        if detect_types:
+            self._converters = [column_converter(column, detect_types) for column in columns]
+
     def _open_rows(self) -> Iterator[list[Any]]:
         self.connection._open_session()
         if self._rows is None:
@@ -116,12 +170,12 @@ class Cursor:
     def _in_use(self) -> contextlib.AbstractContextManager[Session]:
         """Forgets the last result, and takes the connection for one call."""
         self._open_rows()
-        self.description, self.rowcount, self._rows = None, -1, iter(())
+        self._description, self._rowcount, self._rows = None, -1, iter(())
         return self.connection._in_use()
 
     @contextlib.contextmanager
     def _implicit_transaction(self, session: Session, statement: Statement) -> Iterator[None]:
-        is_enabled = self.connection.isolation_level is not None
+        is_enabled = self._connection._begins_implicitly
         begins = is_enabled and statement.changes_rows and not session.in_transaction
         if begins:
             session.begin()
@@ -130,7 +184,7 @@ class Cursor:
         except sqlite3.Error as error:
             # `sqlite3` prepares and authorizes a statement before it begins the transaction.
             code = getattr(error, "sqlite_errorname", "")
-            may_be_invalid = begins and code == "SQLITE_ERROR"
+            may_be_invalid = begins and code.startswith("SQLITE_ERROR")
             if (begins and code == "SQLITE_AUTH") or (
                 may_be_invalid and not session.can_prepare(statement)
             ):
@@ -147,8 +201,7 @@ def _several_requests(session: Session) -> Iterator[None]:
     except RetryableError as error:
         if session.commit_count == commit_count:
             raise
-        message = "The call failed after its earlier statements were committed"
-        raise error_from("PARTLY_APPLIED", message) from error
+        raise partly_applied("The call") from error
 
 
 class Row(Sequence[Any]):
@@ -165,7 +218,7 @@ class Row(Sequence[Any]):
         if not isinstance(key, str):
             return self._values[key]
         for name, value in zip(self._names, self._values, strict=True):
-            if name.lower() == key.lower():
+            if name.translate(_ASCII_LOWER) == key.translate(_ASCII_LOWER):
                 return value
         raise IndexError("No item with that key")
 

@@ -1,25 +1,91 @@
-"""The SQLAlchemy dialect `sqlite+stockade`: SQLAlchemy's own for `sqlite3`, on this module.
+"""The SQLAlchemy dialect `stockade` or `sqlite+stockade`: SQLAlchemy's own, on this module.
 
-    sqlite+stockade://:TOKEN@db1:4001?host=db2:4001&host=db3:4001&ca=ca.crt
+    stockade://:TOKEN@db1:4001?host=db2:4001&host=db3:4001&ca=ca.crt
 
-The token takes the place of the password, which SQLAlchemy hides. The query may also have `cert`,
-`key`, `timeout`, `foreign_keys` and `begin_before_read`. `connect_args` go to `connect`.
+The token takes the place of the password, which SQLAlchemy hides. docs/guides/python.md explains
+the options of the query. `connect_args` go to `connect`.
 """
 
+import contextlib
+from collections.abc import Sequence
 from typing import Any
 
-from sqlalchemy import URL, exc, pool, util
+from sqlalchemy import URL, ScalarSelect, TextClause, exc, pool, util
+from sqlalchemy.dialects.sqlite.base import SQLiteCompiler, SQLiteExecutionContext
 from sqlalchemy.dialects.sqlite.pysqlite import SQLiteDialect_pysqlite
+from sqlalchemy.sql import visitors
+from sqlalchemy.sql.compiler import InsertmanyvaluesSentinelOpts
 
 import stockadedb
 
-_OPTIONS: dict[str, Any] = {
+from . import dialect_transactions as transactions
+from .statement import statement_from
+
+#: The options of the URL that are arguments of `connect`, and their types.
+_ARGUMENTS: dict[str, Any] = {
+    "token_file": str,
     "ca": str,
     "cert": str,
     "key": str,
     "timeout": float,
     "foreign_keys": util.asbool,
+    "detect_types": int,
+    "cached_statements": int,
+    "check_same_thread": util.asbool,
 }
+_OPTIONS = ["host", *_ARGUMENTS, "begin_before_read", "legacy_transactions"]
+
+#: Of the values in one INSERT. As JSON, they are still within the server's limit on a request.
+_INSERT_CHARACTERS_MAX = 1_000_000
+
+
+class _Compiler(SQLiteCompiler):
+    has_for_update = False
+
+    def for_update_clause(self, select: Any, **kw: Any) -> str:
+        """SQLite has no FOR UPDATE. A transaction has the same effect, as it holds the writer."""
+        self.has_for_update = True
+        return ""
+
+    def _get_sentinel_column_for_table(self, table: Any) -> Any:
+        """Inserts rows one by one if a default, such as `max(n) + 1`, may read the earlier ones."""
+        defaults = [column.default for column in table.columns if column.default is not None]
+        parts = (p for one in defaults if one.is_clause_element for p in visitors.iterate(one.arg))
+        if any(isinstance(part, ScalarSelect | TextClause) for part in parts):
+            return None
+        return super()._get_sentinel_column_for_table(table)
+
+
+class _ExecutionContext(SQLiteExecutionContext):
+    """Makes it safe for `add_all` to insert many rows with one statement."""
+
+    @property
+    def _multi_row_insert(self) -> Any:
+        return getattr(self.compiled, "_insertmanyvalues", None)
+
+    def pre_exec(self) -> None:
+        """Puts fewer rows into each INSERT if some are large."""
+        if self._multi_row_insert is not None:
+            name = "insertmanyvalues_page_size"
+            wanted = self.execution_options.get(name, self.dialect.insertmanyvalues_page_size)
+            fitting = _INSERT_CHARACTERS_MAX // max(1, *map(_characters_of, self.parameters))
+            self.execution_options = self.execution_options.union({name: min(wanted, fitting) or 1})
+
+    def fetchall_for_returning(self, cursor: Any) -> Any:
+        """SQLAlchemy appends the key to RETURNING, and sorts by it to match rows with objects.
+
+        But a key need not ascend: the table may have `DEFAULT (random())`. The server returns the
+        rows in the order of VALUES, so their position replaces that copy of the key.
+        """
+        rows = cursor.fetchall()
+        if self._multi_row_insert is None or not self._multi_row_insert.implicit_sentinel:
+            return rows
+        return [(*row[:-1], position) for position, row in enumerate(rows)]
+
+
+def _characters_of(row: Any) -> int:
+    values = row.values() if isinstance(row, dict) else row
+    return sum(len(value) for value in values if isinstance(value, str | bytes | memoryview))
 
 
 class StockadeDialect(SQLiteDialect_pysqlite):
@@ -27,31 +93,42 @@ class StockadeDialect(SQLiteDialect_pysqlite):
 
     driver = "stockade"
     supports_statement_cache = True
-    # By default, one INSERT of 1,000 rows of 9 KB would exceed the server's limit on a request.
+    statement_compiler = _Compiler
+    execution_ctx_cls = _ExecutionContext
+    insertmanyvalues_implicit_sentinel = InsertmanyvaluesSentinelOpts.AUTOINCREMENT
     insertmanyvalues_page_size = 100
     _begins_before_read = False
+    _has_legacy_transactions = False
 
     @classmethod
     def import_dbapi(cls) -> Any:
         return stockadedb
 
     @classmethod
+    def get_async_dialect_cls(cls, url: URL) -> Any:
+        # Only an async engine needs aiosqlite.
+        from .async_dialect import StockadeAsyncDialect
+
+        return StockadeAsyncDialect
+
+    @classmethod
     def get_pool_class(cls, url: URL) -> type[pool.Pool]:
         return pool.QueuePool
 
     def create_connect_args(self, url: URL) -> tuple[list[Any], dict[str, Any]]:
-        query = dict(url.normalized_query)
-        hosts = list(query.pop("host", ()))
+        query = url.normalized_query
+        if url.username or url.database or not query.keys() <= set(_OPTIONS):
+            raise exc.ArgumentError(
+                f"The URL must be like stockade://:TOKEN@HOST:PORT, with only {', '.join(_OPTIONS)}"
+            )
+        hosts = list(query.get("host", ()))
         if url.host:
             host = f"[{url.host}]" if ":" in url.host else url.host
             hosts.insert(0, f"{host}:{url.port}" if url.port else host)
-        self._begins_before_read = util.asbool(query.pop("begin_before_read", ["false"])[-1])
-        if url.username or url.database or not query.keys() <= _OPTIONS.keys():
-            names = ", ".join(["host", *_OPTIONS, "begin_before_read"])
-            raise exc.ArgumentError(
-                f"The URL must be like sqlite+stockade://:TOKEN@HOST:PORT, with only {names}"
-            )
-        options = {name: _OPTIONS[name](values[-1]) for name, values in query.items()}
+        last = {name: values[-1] for name, values in query.items()}
+        self._begins_before_read = util.asbool(last.get("begin_before_read"))
+        self._has_legacy_transactions = util.asbool(last.get("legacy_transactions"))
+        options = {name: parse(last[name]) for name, parse in _ARGUMENTS.items() if name in last}
         login = {"urls": [f"https://{host}" for host in hosts], "token": url.password}
         # The pool passes a connection from thread to thread.
         return [], {**login, **options, "check_same_thread": False}
@@ -64,16 +141,44 @@ class StockadeDialect(SQLiteDialect_pysqlite):
         """The server has the functions that SQLAlchemy adds to `sqlite3`: REGEXP and floor()."""
         return None
 
-    def do_begin(self, dbapi_connection: Any) -> None:
-        """BEGIN is sent with the first statement, so it costs no round trip."""
-        is_wanted = self._begins_before_read and dbapi_connection.isolation_level is not None
-        if is_wanted and not dbapi_connection.in_transaction:
-            dbapi_connection.execute("BEGIN")
+    def do_execute(self, cursor: Any, statement: str, parameters: Any, context: Any = None) -> None:
+        with self._around(cursor, statement, context) as sql:
+            cursor.execute(sql, parameters)
+
+    def do_execute_no_params(self, cursor: Any, statement: str, context: Any = None) -> None:
+        self.do_execute(cursor, statement, (), context)
+
+    def do_executemany(
+        self, cursor: Any, statement: str, parameters: Sequence[Any], context: Any = None
+    ) -> None:
+        with self._around(cursor, statement, context) as sql:
+            cursor.executemany(sql, parameters)
 
     def do_commit(self, dbapi_connection: Any) -> None:
-        """SQLAlchemy sends no rollback after a failed commit, and would pool the connection."""
-        try:
-            dbapi_connection.commit()
-        except stockadedb.Error:
-            dbapi_connection.rollback()
-            raise
+        transactions.commit(dbapi_connection, self._own(dbapi_connection)._open_session())
+
+    def do_rollback(self, dbapi_connection: Any) -> None:
+        transactions.rollback(dbapi_connection, self._own(dbapi_connection)._open_session())
+
+    def _own(self, dbapi_connection: Any) -> stockadedb.Connection:
+        """This module's connection. The pool's proxy passes on its attributes."""
+        connection: stockadedb.Connection = dbapi_connection
+        return connection
+
+    def _around(
+        self, cursor: Any, sql: str, context: Any
+    ) -> contextlib.AbstractContextManager[str]:
+        if context is None:
+            return contextlib.nullcontext(sql)
+        connection = context.root_connection.connection
+        own = self._own(connection)
+        begins = self._begins(context) if own._begins_implicitly else "never"
+        session, statement = own._open_session(), statement_from(sql)
+        return transactions.around_statement(connection, cursor, session, statement, begins)
+
+    def _begins(self, context: Any) -> transactions.Begins:
+        is_for_update = getattr(context.compiled, "has_for_update", False)
+        is_asked = context.execution_options.get("begin_before_read", self._begins_before_read)
+        if is_for_update or is_asked:
+            return "always" if self._begins_before_read and is_asked else "before_read"
+        return "never" if self._has_legacy_transactions else "before_write"

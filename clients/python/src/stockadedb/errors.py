@@ -30,10 +30,28 @@ _CLASSES: dict[str, type[sqlite3.Error]] = {
 }
 
 
-def error_from(code: str, message: str) -> sqlite3.Error:
-    """Returns the exception that `sqlite3` would raise, with the code as `sqlite_errorname`."""
+#: SQLite's result codes in the order of their numbers, for which Python 3.10 has no constants.
+_PRIMARY_NAMES = """OK ERROR INTERNAL PERM ABORT BUSY LOCKED NOMEM READONLY INTERRUPT IOERR CORRUPT
+    NOTFOUND FULL CANTOPEN PROTOCOL EMPTY SCHEMA TOOBIG CONSTRAINT MISMATCH MISUSE NOLFS AUTH FORMAT
+    RANGE NOTADB"""
+_CONSTRAINT_NAMES = """CHECK COMMITHOOK FOREIGNKEY FUNCTION NOTNULL PRIMARYKEY TRIGGER UNIQUE VTAB
+    ROWID PINNED DATATYPE"""
+_NUMBERS = {f"SQLITE_{name}": number for number, name in enumerate(_PRIMARY_NAMES.split())} | {
+    f"SQLITE_CONSTRAINT_{name}": 19 + 256 * number
+    for number, name in enumerate(_CONSTRAINT_NAMES.split(), 1)
+}
+
+
+def error_from(code: str, message: str, extended_code: str | None = None) -> sqlite3.Error:
+    """Returns the exception that `sqlite3` would raise.
+
+    Its `sqlite_errorname` is the most exact code. For a code that SQLite does not have,
+    `sqlite_errorcode` is that of `SQLITE_ERROR`.
+    """
     error = _CLASSES.get(code, sqlite3.OperationalError)(message)
-    error.sqlite_errorname = code
+    name = extended_code or code
+    error.sqlite_errorname = name
+    error.sqlite_errorcode = _NUMBERS.get(name) or getattr(sqlite3, name, _NUMBERS.get(code, 1))
     return error
 
 
@@ -41,6 +59,11 @@ def ends_transaction(error: sqlite3.Error) -> bool:
     """Whether an error says that the server has given up the transaction in which it occurred."""
     code = getattr(error, "sqlite_errorname", "")
     return isinstance(error, RetryableError) or code == "TRANSACTION_TOO_LARGE"
+
+
+def partly_applied(subject: str) -> sqlite3.Error:
+    advice = f"{subject} failed after its earlier statements were committed; do not run it again"
+    return error_from("PARTLY_APPLIED", f"{advice} as a whole")
 
 
 def outcome_unknown(reason: object) -> sqlite3.Error:

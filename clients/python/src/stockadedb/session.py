@@ -8,6 +8,7 @@ import contextlib
 import re
 import sqlite3
 from dataclasses import dataclass, field
+from typing import Any
 
 from .batches import Step, chain, chain_response
 from .cluster import Cluster, Purpose
@@ -51,6 +52,7 @@ class _Transaction:
     #: Set if the transaction has ended on the server. Each statement raises it until the rollback,
     #: because the rest of the transaction must not commit without its beginning.
     failure: sqlite3.Error | None = None
+    notes: dict[str, Any] = field(default_factory=dict)
 
 
 def is_control(statement: Statement) -> bool:
@@ -59,6 +61,18 @@ def is_control(statement: Statement) -> bool:
     return statement.verb in verbs or (
         statement.verb == "PRAGMA" and _SETTING.fullmatch(" ".join(statement.words)) is not None
     )
+
+
+def is_begin(statement: Statement) -> bool:
+    return statement.verb == "BEGIN" and _BEGIN.fullmatch(" ".join(statement.words)) is not None
+
+
+def foreign_keys_value(statement: Statement) -> bool | None:
+    """What a `PRAGMA foreign_keys` sets, by SQLite's rules. None for any other statement."""
+    setting = statement.verb == "PRAGMA" and _SETTING.fullmatch(" ".join(statement.words))
+    if not setting or setting[1] != "FOREIGN_KEYS":
+        return None
+    return re.search(r" [=(] (\+ )?['\"`\[]?((ON|YES|TRUE)\b|0*[1-9])", setting[0]) is not None
 
 
 class Session:
@@ -77,6 +91,23 @@ class Session:
     @property
     def in_transaction(self) -> bool:
         return self._transaction is not None
+
+    @property
+    def has_savepoint(self) -> bool:
+        return self._transaction is not None and any(self._transaction.savepoints)
+
+    @property
+    def transaction_notes(self) -> dict[str, Any]:
+        """A place for what a caller must remember until the open transaction ends."""
+        return self._transaction.notes if self._transaction else {}
+
+    def set_foreign_keys_after_transaction(self, pragma: Statement) -> None:
+        self._pragmas["FOREIGN_KEYS"] = pragma.text
+
+    def read_outside_transaction(self, sql: str) -> list[list[Any]]:
+        """Returns the rows of a query, and leaves the state of the connection alone."""
+        result, _ = self._call("read", None, [_execute(sql), _CLOSE])["results"]
+        return list(_batch_of(result)["rows"])
 
     def begin(self, sql: str = "BEGIN") -> None:
         self._transaction = _Transaction(sql, savepoints=[None])
@@ -280,7 +311,7 @@ def _batch_of(response: Json) -> Json:
 
 def _raise_error(error: Json | None) -> None:
     if error is not None:
-        raise error_from(error["code"], error["message"])
+        raise error_from(error["code"], error["message"], error.get("extended_code"))
 
 
 def _sql_error(message: str) -> sqlite3.Error:

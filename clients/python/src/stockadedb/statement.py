@@ -1,6 +1,7 @@
 """What a connection must know about SQL text, and the values of its parameters as JSON."""
 
 import base64
+import functools
 import math
 import re
 import sqlite3
@@ -17,6 +18,8 @@ _TOKEN = re.compile(
       | \?\d* | [:@]?[\w$\x80-\U0010ffff]+ | \S )""",
     re.DOTALL | re.VERBOSE | re.ASCII,
 )
+_DML_VERBS = ("INSERT", "REPLACE", "UPDATE", "DELETE")
+_STORED_PRAGMAS = ("USER_VERSION", "APPLICATION_ID")
 _COUNTERS = {"LAST_INSERT_ROWID", "CHANGES", "TOTAL_CHANGES"}
 
 
@@ -40,6 +43,10 @@ class Statement:
 
     def __init__(self, text: str) -> None:
         tokens = [token for token in _TOKEN.findall(text) if token]
+        if "\0" in text:
+            raise sqlite3.ProgrammingError("the query contains a null character")
+        # A lone surrogate must fail here, where it does not cost the transaction.
+        text.encode()
         if ";" in tokens[:-1] and sum(bool(_words_of(part)) for part in split_script(text)) > 1:
             raise sqlite3.ProgrammingError("You can only execute one statement at a time.")
         self.text = text
@@ -50,7 +57,31 @@ class Statement:
     @property
     def changes_rows(self) -> bool:
         """Whether `sqlite3` would begin a transaction for it, and count its rows."""
-        return self.verb in ("INSERT", "REPLACE", "UPDATE", "DELETE")
+        return self.verb in _DML_VERBS
+
+    @property
+    def is_dml(self) -> bool:
+        """As `changes_rows`, but also after a WITH clause."""
+        if self.verb != "WITH":
+            return self.changes_rows
+        depth = 0
+        for word, following in zip(self.words, self.words[1:], strict=False):
+            depth += (word == "(") - (word == ")")
+            if word == ")" and depth == 0 and following not in (",", "AS"):
+                return following in _DML_VERBS
+        return False
+
+    @property
+    def is_ddl(self) -> bool:
+        return self.verb in ("CREATE", "ALTER", "DROP")
+
+    @property
+    def may_write(self) -> bool:
+        """Whether it can change the database."""
+        if self.verb == "PRAGMA":
+            is_stored = any(name in word for word in self.words[1:4] for name in _STORED_PRAGMAS)
+            return is_stored and ("=" in self.words or "(" in self.words)
+        return self.is_dml or self.verb not in ("SELECT", "VALUES", "EXPLAIN", "WITH")
 
     @property
     def reads_counters(self) -> bool:
@@ -64,8 +95,11 @@ class Statement:
         """Returns a `Stmt` of libSQL's protocol. Raises what `sqlite3` does for bad parameters."""
         if isinstance(parameters, Mapping):
             values = [_named_value(name, parameters) for name in self._parameters]
-        elif hasattr(parameters, "__getitem__"):
+        elif isinstance(parameters, tuple | list):
+            # An adapter may change the list.
             values = list(parameters)
+        elif hasattr(parameters, "__getitem__"):
+            values = [parameters[at] for at in range(len(parameters))]
         else:
             raise sqlite3.ProgrammingError("parameters are of unsupported type")
         if len(values) != len(self._parameters):
@@ -74,6 +108,14 @@ class Statement:
                 f"{len(self._parameters)}, and there are {len(values)} supplied."
             )
         return {"sql": self.text, "args": [_encode(value) for value in values]}
+
+
+def statement_from(text: str) -> Statement:
+    """Keeps recent statements, as `sqlite3` does, unless they are very long."""
+    return _cached_statement(text) if len(text) < 20_000 else Statement(text)
+
+
+_cached_statement = functools.lru_cache(128)(Statement)
 
 
 def _words_of(text: str) -> list[str]:
@@ -112,7 +154,7 @@ def _encode(value: Any) -> Json:
         return {"type": "integer", "value": str(int(value))}
     if isinstance(value, float):
         if math.isinf(value):
-            raise sqlite3.DataError("Infinity cannot be a parameter; write 9e999 in the SQL")
+            return {"type": "float", "value": "Infinity" if value > 0 else "-Infinity"}
         return {"type": "float", "value": value}
     if isinstance(value, str):
         # A lone surrogate must fail here, where it does not cost the transaction.

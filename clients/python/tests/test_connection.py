@@ -1,0 +1,139 @@
+"""What programs set on a connection, and what its `with` block reports."""
+
+import contextlib
+import datetime
+import math
+import sqlite3
+import warnings
+
+import pytest
+from relay import Relay
+
+import stockadedb
+
+INSERT = "INSERT INTO t (v) VALUES (random())"
+
+
+def count_of(db):
+    return db.execute("SELECT count(*) FROM t").fetchone()[0]
+
+
+def test_with_autocommit_each_statement_is_stored_and_rollback_does_nothing(db, login):
+    other = stockadedb.connect(**login)
+    other.execute(INSERT)
+    other.autocommit = True
+    other.execute(INSERT)
+    other.rollback()
+    other.execute("BEGIN")
+    other.executescript(INSERT)
+    other.commit()
+    assert other.in_transaction
+    other.close()
+    assert count_of(db) == 2
+
+
+def test_without_autocommit_ddl_is_undone_and_an_unused_transaction_holds_nothing(db, login):
+    other = stockadedb.connect(**login, autocommit=False)
+    other.executescript("DROP TABLE t")
+    other.rollback()
+    with other:
+        other.execute(INSERT)
+    assert other.in_transaction
+    with db:
+        db.execute(INSERT)
+    # A transaction that had begun would not see the second row, or would have been rolled back.
+    assert count_of(other) == 2
+    other.close()
+
+
+def test_an_attribute_that_would_be_ignored_cannot_be_set(db):
+    for target, name in (db, "total_changes"), (db, "auto_commit"), (db.cursor(), "rowcount"):
+        with pytest.raises(AttributeError):
+            setattr(target, name, 1)
+    with pytest.raises(ValueError, match="autocommit must be"):
+        db.autocommit = 1
+
+
+@pytest.mark.parametrize("lost", ["step", "commit"])
+@pytest.mark.parametrize(
+    ("first", "code"),
+    [
+        ("CREATE TABLE u (v)", "PARTLY_APPLIED"),
+        ("WITH one (v) AS (SELECT 1) INSERT INTO t (v) SELECT v FROM one", "PARTLY_APPLIED"),
+        (f"SAVEPOINT a; {INSERT}; RELEASE a", "PARTLY_APPLIED"),
+        ("PRAGMA user_version = 1", "PARTLY_APPLIED"),
+        ("WITH replace (v) AS (SELECT 1) SELECT replace(v, 1, 2) FROM replace", "TRANSACTION_CLOSED"),
+        ("PRAGMA table_info(t)", "TRANSACTION_CLOSED"),
+        ("CREATE TABLE t (v)", "TRANSACTION_CLOSED"),
+    ],
+)
+def test_a_block_is_retryable_only_if_it_has_committed_nothing(db, login, first, code, lost):
+    with Relay() as relay, pytest.raises(sqlite3.OperationalError) as raised:
+        other = stockadedb.connect(**{**login, "urls": relay.url})
+        with other:
+            with contextlib.suppress(sqlite3.OperationalError):
+                other.executescript(first)
+            other.execute(INSERT)
+            relay.faults.append("cut")
+            with contextlib.suppress(*[sqlite3.Error] if lost == "commit" else []):
+                other.execute(INSERT)
+    assert raised.value.sqlite_errorname == code
+    assert isinstance(raised.value, stockadedb.RetryableError) == (code != "PARTLY_APPLIED")
+    assert not other.in_transaction
+
+
+@pytest.mark.parametrize("detect_types", range(4))
+@pytest.mark.parametrize("text_factory", [str, bytes])
+def test_values_are_converted_as_in_sqlite3(db, login, monkeypatch, detect_types, text_factory):
+    monkeypatch.setitem(sqlite3.converters, "RAW", lambda value: [value])
+    seen = []
+    for connection in (
+        sqlite3.connect(":memory:", detect_types=detect_types),
+        stockadedb.connect(**login, detect_types=detect_types),
+    ):
+        connection.text_factory = text_factory
+        with contextlib.closing(connection), warnings.catch_warnings():
+            # Python 3.12 deprecates its converter for dates.
+            warnings.simplefilter("ignore", DeprecationWarning)
+            connection.execute("CREATE TABLE u (day date, plain, typed raw(5) NOT NULL)")
+            values = [7, 1.5, 1e20, -math.inf, "é", "", b"\0", b""]
+            rows = [(datetime.date(2026, 1, 2), value, value) for value in values]
+            connection.executemany("INSERT INTO u VALUES (?, ?, ?)", rows)
+            cursor = connection.execute('SELECT *, plain "a [raw]", NULL "b[raw]" FROM u')
+            seen.append((cursor.description, cursor.fetchone(), cursor.fetchall()))
+    assert seen[1] == seen[0]
+
+
+def test_the_harmless_arguments_of_sqlite3_are_accepted(login):
+    class Own(stockadedb.Connection):
+        pass
+
+    own = stockadedb.connect(**login, factory=Own, cached_statements=0, uri=True)
+    own.name = "a subclass may have attributes"
+    assert (type(own), own.execute("SELECT 1").fetchone()) == (Own, (1,))
+
+
+def test_functions_are_accepted_and_sql_that_calls_one_says_why_it_fails(db):
+    with warnings.catch_warnings():
+        warnings.simplefilter("error")
+        db.create_function("Twice", 1, lambda value: 2 * value, deterministic=True)
+        db.create_aggregate("product", 1, object)
+        db.create_window_function("moving", 1, object)
+        db.create_collation("reverse", lambda a, b: 0)
+    assert not db.in_transaction
+    for call in "twice(1)", "product(1)", "moving(1) OVER ()", "'a' < 'b' COLLATE reverse":
+        with pytest.raises(sqlite3.OperationalError, match="Python cannot run on the server"):
+            db.execute(f"SELECT {call}")
+    with pytest.raises(sqlite3.OperationalError, match=r"no such function: other$"):
+        db.execute("SELECT other()")
+    with pytest.raises(sqlite3.NotSupportedError):
+        db.set_authorizer(lambda *_: sqlite3.SQLITE_DENY)
+
+
+def test_a_name_that_the_server_has_too_is_warned_about(db):
+    for name in "LOWER", "regexp":
+        with pytest.warns(RuntimeWarning, match=f"its own function {name}") as caught:
+            db.create_function(name, -1, str)
+        assert caught[0].filename == __file__
+    with pytest.warns(RuntimeWarning, match="its own collation"):
+        db.create_collation("nocase", lambda a, b: 0)

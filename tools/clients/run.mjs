@@ -1,6 +1,7 @@
-// Runs published rqlite and libSQL clients unmodified against a follower of a local cluster. They
-// are installed into a temporary directory, which needs network access. A client is skipped if its
-// toolchain is missing, and fails if its node does not remain a follower.
+// Runs published rqlite and libSQL clients unmodified against a follower of a local cluster, and
+// published Python software on our own client. They are installed into a temporary directory, which
+// needs network access. A client is skipped if its toolchain is missing, and fails if its node does
+// not remain a follower.
 //
 //   node tools/clients/run.mjs [FIRST-PORT [CLIENT...]]
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
@@ -30,7 +31,26 @@ const versions = {
   gorm: 'v1.31.2',
   gorqlite: 'v0.0.0-20261020015727-7224ce2bd419',
   'rqlite-client': '1.0.0',
+  celery: '5.6.3',
+  fastapi: '0.170.12',
+  'flask-migrate': '4.1.0',
+  gunicorn: '27.0.1',
+  optuna: '5.1.0',
+  pandas: '3.1.2',
+  peewee: '4.5.6',
 };
+
+const flask = ['flask==3.1.3', 'flask-sqlalchemy==3.1.1', `flask-migrate==${versions['flask-migrate']}`];
+/** The software that runs on `stockadedb`, and what each needs besides. */
+const applications = /** @type {const} */ ([
+  ['celery', []],
+  ['fastapi', ['sqlmodel==0.0.70', 'uvicorn==0.59.0', 'aiosqlite==0.22.1', 'greenlet==3.5.6']],
+  ['flask-migrate', flask],
+  ['gunicorn', [...flask, 'gevent==26.9.0']],
+  ['optuna', []],
+  ['pandas', []],
+  ['peewee', []],
+]);
 
 const node = await findNode();
 const up = spawn(
@@ -178,6 +198,23 @@ const checkPython = async () => {
     [[...pip, `alembic==${versions.alembic}`, 'sqlalchemy-libsql==0.2.0']],
     (url) => [python, join(here, 'check_alembic.py'), url.host, token],
   );
+  await checkPythonApplications();
+};
+
+/** They have an environment of their own, because other clients need an older SQLAlchemy. */
+const checkPythonApplications = async () => {
+  const python = join(directory, 'applications/bin/python');
+  const common = [join(root, 'clients/python'), 'sqlalchemy==2.1.10', `alembic==${versions.alembic}`];
+  const hosts = cluster.nodes.map((/** @type {{ url: string }} */ { url }) => `host=${new URL(url).host}`);
+  const url = `stockade://:${token}@?${hosts.join('&')}&ca=${cluster.ca}`;
+  spawnSync('python3', ['-m', 'venv', 'applications'], { cwd: directory, stdio: 'inherit' });
+  for (const [name, packages] of applications) {
+    await checkClient(
+      name,
+      [[python, '-m', 'pip', 'install', '-q', `${name}==${versions[name]}`, ...packages, ...common]],
+      () => [python, '-B', join(here, 'applications/check.py'), name, url],
+    );
+  }
 };
 
 /**

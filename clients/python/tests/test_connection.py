@@ -62,7 +62,10 @@ def test_an_attribute_that_would_be_ignored_cannot_be_set(db):
         ("WITH one (v) AS (SELECT 1) INSERT INTO t (v) SELECT v FROM one", "PARTLY_APPLIED"),
         (f"SAVEPOINT a; {INSERT}; RELEASE a", "PARTLY_APPLIED"),
         ("PRAGMA user_version = 1", "PARTLY_APPLIED"),
-        ("WITH replace (v) AS (SELECT 1) SELECT replace(v, 1, 2) FROM replace", "TRANSACTION_CLOSED"),
+        (
+            "WITH replace (v) AS (SELECT 1) SELECT replace(v, 1, 2) FROM replace",
+            "TRANSACTION_CLOSED",
+        ),
         ("PRAGMA table_info(t)", "TRANSACTION_CLOSED"),
         ("CREATE TABLE t (v)", "TRANSACTION_CLOSED"),
     ],

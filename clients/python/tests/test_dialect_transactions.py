@@ -71,7 +71,9 @@ def test_nothing_of_a_lost_transaction_is_committed(db, login, first):
 )
 def test_other_statements_begin_no_transaction(engine, sql):
     with engine.connect() as connection:
-        run(connection, sql)
+        # The user of the tests lacks the permission `vacuum`.
+        with contextlib.suppress(*[sa.exc.DatabaseError] if sql == "VACUUM" else []):
+            run(connection, sql)
         assert not is_open(connection)
 
 
@@ -119,12 +121,15 @@ def test_releasing_a_connection_with_uncommitted_ddl_warns(db, engine, opened, s
 
 def test_a_program_that_exits_with_uncommitted_ddl_warns(db, url):
     program = f"""
-import os, sqlalchemy
+import atexit, os, sys
+# This runs last, and spares the next test from waiting for the writer.
+atexit.register(lambda: (print("closing", file=sys.stderr), connection.close()))
+import sqlalchemy
 connection = sqlalchemy.create_engine(os.environ["URL"]).connect()
 connection.exec_driver_sql("{DDL}")"""
     variables = {**os.environ, "URL": url}
     ended = subprocess.run([sys.executable, "-c", program], env=variables, capture_output=True)
-    assert b"uncommitted DDL" in ended.stderr
+    assert b"uncommitted DDL" in ended.stderr.partition(b"closing")[0]
 
 
 @pytest.mark.parametrize("before", [[DDL], [WITH_INSERT], ["SAVEPOINT a", INSERT, "RELEASE a"]])
@@ -153,7 +158,9 @@ def test_foreign_keys_on_applies_when_the_transaction_ends(engine, end, values, 
 
 @pytest.mark.parametrize("clause", ["", "DEFERRABLE INITIALLY DEFERRED"])
 def test_a_migration_that_foreign_keys_stop_names_the_option(db, engine, clause):
-    db.executescript(f"{INSERT}; CREATE TABLE u (t REFERENCES t {clause}); INSERT INTO u VALUES (1)")
+    db.executescript(
+        f"{INSERT}; CREATE TABLE u (t REFERENCES t {clause}); INSERT INTO u VALUES (1)"
+    )
     with pytest.raises(sa.exc.IntegrityError, match="foreign_keys=false"), engine.begin() as one:
         run(one, "DROP TABLE t")
     assert content_of(db) == ([("t",), ("u",)], 1)

@@ -1,12 +1,12 @@
-// Eight threads of SQLAlchemy's ORM move money between accounts, while leaders die or stop.
+// Eight threads or tasks of SQLAlchemy's ORM move money between accounts, while leaders die or stop.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { allNodes, prepareNodes, runNodes, stopNode } from '#test/clients/javascript/nodes.ts';
 import { processTreeOf, sendSignal } from '#test/e2e/support/process-tree.ts';
-import { waitUntilReady } from '#test/harness/cluster.ts';
+import { type Cluster, waitUntilReady } from '#test/harness/cluster.ts';
 import { eventually } from '#test/harness/wait.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 import { installPython, needsPython, python, sources, variablesOf } from './python.ts';
@@ -17,11 +17,12 @@ const threads = 8;
 const differencesSql = `SELECT id FROM account WHERE balance <>
   (SELECT total(target = account.id) - total(source = account.id) FROM transfer)`;
 
-test('no transfer is lost or doubled, and each error is true', needsPython, async (t) => {
+/** Starts three nodes, and a program that prints a line for each attempt at a transfer. */
+const startTransfers = async (t: TestContext, program: string) => {
   await installPython();
   const cluster = await prepareNodes(t);
   await runNodes(cluster, allNodes);
-  const application = spawn(python, ['tests/transfers.py'], {
+  const application = spawn(python, [program], {
     cwd: sources,
     env: variablesOf(cluster),
     stdio: ['pipe', 'pipe', 'inherit'],
@@ -40,13 +41,39 @@ test('no transfer is lost or doubled, and each error is true', needsPython, asyn
       assert.equal(application.exitCode, null);
       return new Set(committedSince(start).map(({ thread }) => thread)).size === threads;
     });
+  const killLeader = async () => {
+    const { at } = await cluster.waitForLeader();
+    await stopNode(cluster, at, 'SIGKILL');
+    await waitForProgress();
+    await runNodes(cluster, [at]);
+  };
+  const finish = async () => {
+    application.stdin.end();
+    assert.deepEqual(await exited, [0, null]);
+    const outcomes = Map.groupBy(attempts, ({ outcome }) => outcome);
+    t.diagnostic([...outcomes].map(([outcome, all]) => `${all.length} ${outcome}`).join(', '));
+    return new Map([...outcomes].map(([outcome, all]) => [outcome, all.map(({ name }) => name)]));
+  };
 
   await waitForProgress();
+  return { cluster, waitForProgress, killLeader, finish };
+};
+
+/** A transfer that was cancelled during its commit may be stored, but only once. */
+const assertStored = async (cluster: Cluster, committed: string[], cancelled: string[] = []) => {
+  for (const at of allNodes) {
+    const stored = (await cluster.queryReplica(at, 'SELECT name FROM transfer ORDER BY name')).flat();
+    const expected = [...committed, ...cancelled.filter((name) => stored.includes(name))];
+    assert.deepEqual(stored, expected.toSorted());
+    assert.deepEqual(await cluster.queryReplica(at, differencesSql), []);
+    assert.deepEqual(await cluster.queryReplica(at, 'SELECT sum(balance) FROM account'), [[0]]);
+  }
+};
+
+test('no transfer is lost or doubled, and each error is true', needsPython, async (t) => {
+  const { cluster, waitForProgress, killLeader, finish } = await startTransfers(t, 'tests/transfers.py');
   for (let round = 0; round < (isFullSize ? 10 : 1); round++) {
-    const { at: killed } = await cluster.waitForLeader();
-    await stopNode(cluster, killed, 'SIGKILL');
-    await waitForProgress();
-    await runNodes(cluster, [killed]);
+    await killLeader();
     const pids = processTreeOf(cluster.node((await cluster.waitForLeader()).at).pid);
     for (const pid of pids) sendSignal(pid, 'SIGSTOP');
     await waitForProgress().finally(() => {
@@ -54,19 +81,19 @@ test('no transfer is lost or doubled, and each error is true', needsPython, asyn
     });
     await waitUntilReady(cluster, ...allNodes);
   }
-  application.stdin.end();
-  assert.deepEqual(await exited, [0, null]);
+  const names = await finish();
+  names.delete('retry');
+  assert.deepEqual([...names.keys()], ['committed']);
+  await assertStored(cluster, names.get('committed') ?? []);
+});
 
-  const committed = committedSince(0).map(({ name }) => name);
-  t.diagnostic(`${committed.length} transfers in ${attempts.length} attempts`);
-  assert.deepEqual(
-    attempts.filter(({ outcome }) => outcome !== 'committed' && outcome !== 'retry'),
-    [],
-  );
-  for (const at of allNodes) {
-    const stored = await cluster.queryReplica(at, 'SELECT name FROM transfer ORDER BY name');
-    assert.deepEqual(stored.flat(), committed.toSorted());
-    assert.deepEqual(await cluster.queryReplica(at, differencesSql), []);
-    assert.deepEqual(await cluster.queryReplica(at, 'SELECT sum(balance) FROM account'), [[0]]);
-  }
+test('an async engine survives two kills while tasks are cancelled', needsPython, async (t) => {
+  const { cluster, killLeader, finish } = await startTransfers(t, 'tests/async_transfers.py');
+  await killLeader();
+  await killLeader();
+  const names = await finish();
+  t.diagnostic(`the longest pause of the event loop was ${names.get('pause')} ms`);
+  names.delete('retry');
+  assert.deepEqual([...names.keys()].sort(), ['cancelled', 'committed', 'pause']);
+  await assertStored(cluster, names.get('committed') ?? [], names.get('cancelled'));
 });

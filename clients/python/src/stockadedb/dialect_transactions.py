@@ -31,7 +31,7 @@ Begins = Literal["never", "before_write", "before_read", "always"]
 
 _FOREIGN_KEYS_ADVICE = (
     "To migrate with foreign keys off, add foreign_keys=false to the URL "
-    "(docs/guides/python.md#migrations)"
+    "(docs/guides/python.md#alembic)"
 )
 
 

@@ -26,6 +26,7 @@ from .statement import Json, Statement
 _ROLLBACK_SECONDS_MAX = 5
 
 _CLOSE = {"type": "close"}
+_CODES_WITHOUT_EFFECT = ("SQLITE_AUTH", "SQLITE_BUSY", "SQLITE_ERROR")
 _READ_VERBS = ("SELECT", "VALUES", "EXPLAIN")
 
 # These match the words of a statement, with one space between them.
@@ -81,7 +82,7 @@ class Session:
     def __init__(self, cluster: Cluster, timeout: float, foreign_keys: bool) -> None:
         #: As `last_insert_rowid()` of a connection to SQLite.
         self.last_rowid = 0
-        #: How many requests have committed something.
+        #: How many requests have committed something, or may have.
         self.commit_count = 0
         self._cluster = cluster
         self._timeout = timeout
@@ -170,7 +171,7 @@ class Session:
         is_read = all(statement.verb in _READ_VERBS for statement, _ in steps)
         requests = [*chain([*self._pragma_steps(), *bound]), _CLOSE]
         response = self._call("read" if is_read else "write", None, requests)
-        self.commit_count += not is_read
+        self.commit_count += _may_have_written(steps, response["results"][0])
         self._end()
         try:
             return self._results_of(chain_response(response["results"]))[-len(bound) :]
@@ -236,7 +237,12 @@ class Session:
         return list(response["results"])
 
     def _call(self, purpose: Purpose, baton: str | None, requests: list[Json]) -> Json:
-        return self._cluster.call(purpose, {"baton": baton, "requests": requests}, self._timeout)
+        pipeline = {"baton": baton, "requests": requests}
+        try:
+            return self._cluster.call(purpose, pipeline, self._timeout)
+        except OutcomeUnknownError:
+            self.commit_count += 1
+            raise
 
     def _results_of(self, response: Json) -> list[Json]:
         batch = _batch_of(response)
@@ -287,6 +293,21 @@ class Session:
         self._run_in_transaction(transaction, [statement.bind()])
         # Both end all later savepoints, but ROLLBACK TO keeps the one that it names.
         del savepoints[position if verb == "RELEASE" else position + 1 :]
+
+
+def _may_have_written(steps: list[tuple[Statement, Json]], response: Json) -> bool:
+    """For a batch outside a transaction. A write that fails may keep rows, as with OR FAIL."""
+    if "error" in response:
+        return any(statement.may_write for statement, _ in steps)
+    batch = _batch_of(response)
+    # The pragmas of the connection come first.
+    outcomes = zip(
+        steps[::-1], batch["step_results"][::-1], batch["step_errors"][::-1], strict=False
+    )
+    return any(
+        statement.may_write and (result or (error and error["code"] not in _CODES_WITHOUT_EFFECT))
+        for (statement, _), result, error in outcomes
+    )
 
 
 def _check_baton(transaction: _Transaction) -> None:

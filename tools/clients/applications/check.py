@@ -1,0 +1,196 @@
+"""Runs published software on a SQLite file, and then on Stockade with only another URL.
+
+Arguments: NAME URL. It drops all tables of that cluster.
+"""
+
+import contextlib
+import json
+import math
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.error
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import sqlalchemy as sa
+
+import stockadedb
+
+
+def query(url, *statements):
+    """Commits the statements, and returns the rows of the last."""
+    with sa.create_engine(url, poolclass=sa.NullPool).begin() as connection:
+        result = [connection.exec_driver_sql(sql) for sql in statements][-1]
+        return result.all() if result.returns_rows else None
+
+
+@contextlib.contextmanager
+def running(*arguments, **options):
+    with subprocess.Popen([sys.executable, *arguments], **options) as process:
+        try:
+            yield process
+        finally:
+            process.terminate()
+            process.wait(60)
+
+
+def check_routes(url, paths, *command, **variables):
+    """Starts a server on the descriptor {fd}. Each of 150 notes is posted twice, and stored once."""
+    listener = socket.create_server(("127.0.0.1", 0))
+    origin = f"http://127.0.0.1:{listener.getsockname()[1]}"
+
+    def post(number):
+        path = f"{paths[number % len(paths)]}/n{number // 2}"
+        try:
+            with urllib.request.urlopen(origin + path, b"", 60) as response:
+                assert json.load(response) == f"n{number // 2}"
+                return response.status
+        except urllib.error.HTTPError as error:
+            return error.code
+
+    command = [part.format(fd=listener.fileno()) for part in command]
+    options = {"pass_fds": [listener.fileno()], "env": {**os.environ, **variables}}
+    with listener, running("-m", *command, **options), ThreadPoolExecutor(8) as clients:
+        statuses = sorted(clients.map(post, range(300)))
+    assert statuses == [200] * 150 + [409] * 150, statuses
+    assert query(url, "SELECT count(*) FROM note") == [(150,)]
+
+
+def check_fastapi(url):
+    server = "uvicorn fastapi_app:app --fd {fd} --log-level warning"
+    check_routes(url, ["/sync", "/async", "/async", "/sync"], *server.split())
+
+
+def check_gunicorn(url):
+    server = "gunicorn flask_app:app -b fd://{fd} -k gevent -w 3 --preload --log-level warning"
+    check_routes(url, ["/notes"], *server.split(), CREATE_TABLES="1")
+
+
+def check_flask_migrate(url):
+    def flask(command, **variables):
+        arguments = [sys.executable, "-m", "flask", "--app", "flask_app", "db", command]
+        ended = subprocess.run(
+            arguments, env={**os.environ, **variables}, capture_output=True, text=True
+        )
+        assert "SAWarning" not in ended.stderr, ended.stderr
+        return ended.stderr if ended.returncode else None
+
+    for command in "init", "migrate", "upgrade":
+        assert (error := flask(command)) is None, error
+    query(url, "INSERT INTO note VALUES (1, 'a')", "INSERT INTO comment VALUES (1, 1)")
+    assert (error := flask("migrate", RELEASE="2")) is None, error
+    if url.startswith("stockade"):
+        schema = query(url, "SELECT sql FROM sqlite_schema")
+        assert "foreign_keys=false" in flask("upgrade")
+        assert query(url, "SELECT sql FROM sqlite_schema") == schema
+        url += "&foreign_keys=false"
+    assert (error := flask("upgrade", DATABASE_URL=url)) is None, error
+    assert query(url, "SELECT * FROM comment") == [(1, 1)]
+    assert query(url, "SELECT \"notnull\" FROM pragma_table_info('note')") == [(1,), (1,)]
+
+
+def check_pandas(url):
+    import pandas
+
+    engine = sa.create_engine(url)
+    old = pandas.DataFrame({"n": [1, 2, 3], "x": [0.5, math.inf, -math.inf], "s": [*"abc"]})
+    for _ in range(2):
+        old.to_sql("frame", engine, if_exists="replace", index=False)
+        pandas.testing.assert_frame_equal(pandas.read_sql("frame", engine), old)
+    if not url.startswith("stockade"):
+        return
+    for failing, reason in (
+        (pandas.DataFrame({"n": [1, {}]}), "not supported"),
+        (pandas.DataFrame({"n": [1], "N": [2]}), "duplicate column"),
+        (pandas.DataFrame({"s": ["x" * 1000] * 20_000}), "MiB|bytes"),
+    ):
+        try:
+            failing.to_sql("frame", engine, if_exists="replace", index=False)
+            raise AssertionError(f"no error with {reason}")
+        except (pandas.errors.DatabaseError, sa.exc.SQLAlchemyError) as error:
+            text = f"{error} {error.__cause__}"
+            assert any(part in text for part in reason.split("|")), text[:500]
+        pandas.testing.assert_frame_equal(pandas.read_sql("frame", engine), old)
+
+
+OPTUNA_WORKER = """
+import os, optuna
+optuna.logging.set_verbosity(optuna.logging.WARNING)
+study = optuna.load_study(study_name="study", storage=os.environ["DATABASE_URL"])
+study.optimize(lambda trial: trial.suggest_float("x", -1, 1) ** 2, n_trials=10)"""
+
+
+def check_optuna(url):
+    import optuna
+
+    study = optuna.create_study(study_name="study", storage=url)
+    workers = [subprocess.Popen([sys.executable, "-c", OPTUNA_WORKER]) for _ in range(4)]
+    assert [worker.wait(120) for worker in workers] == [0] * 4
+    assert [trial.number for trial in study.trials] == list(range(40))
+    assert all(trial.value == trial.params["x"] ** 2 for trial in study.trials)
+
+
+def check_celery(url):
+    client = """
+from celery_app import square
+results = [square.delay(number) for number in range(20)]
+print("sent", flush=True)
+assert [result.get(90) for result in results] == [number**2 for number in range(20)]"""
+    # The worker starts later, because two processes that create the tables at once collide.
+    with running("-c", "import celery_app; celery_app.app.backend.ResultSession()") as setup:
+        assert setup.wait(60) == 0
+    with running("-c", client, stdout=subprocess.PIPE) as sender:
+        sender.stdout.readline()
+        with running("-m", "celery", "-q", "-A", "celery_app", "worker", "-c", "2", "-l", "error"):
+            assert sender.wait(120) == 0
+
+
+def check_peewee(url):
+    import peewee
+
+    class StockadeDatabase(peewee.SqliteDatabase):
+        def _connect(self):
+            connection = stockadedb.connect(**self.connect_params, isolation_level=None)
+            self._add_conn_hooks(connection)
+            return connection
+
+    engine = sa.create_engine(url)
+    if url.startswith("stockade"):
+        db = StockadeDatabase("main", **engine.dialect.create_connect_args(engine.url)[1])
+    else:
+        db = peewee.SqliteDatabase(engine.url.database)
+
+    class Person(db.Model):
+        name = peewee.TextField(unique=True)
+
+    db.create_tables([Person])
+    with db.atomic():
+        assert Person.create(name="Ada").id == 1
+        with contextlib.suppress(peewee.IntegrityError), db.atomic():
+            Person.create(name="Bob")
+            Person.create(name="Ada")
+    assert [person.name for person in Person.select()] == ["Ada"]
+
+
+def main(name, stockade_url):
+    tables = sa.inspect(sa.create_engine(stockade_url)).get_table_names()
+    query(f"{stockade_url}&foreign_keys=false", *[f'DROP TABLE "{t}"' for t in tables], "SELECT 1")
+    os.environ["PYTHONPATH"] = str(Path(__file__).parent.absolute())
+    os.environ["PYTHONDONTWRITEBYTECODE"] = "1"
+    for database in "a file", "Stockade":
+        with tempfile.TemporaryDirectory() as directory:
+            os.chdir(directory)
+            url = stockade_url if database == "Stockade" else f"sqlite:///{directory}/file.db"
+            os.environ["DATABASE_URL"] = url
+            start = time.monotonic()
+            globals()[f"check_{name.replace('-', '_')}"](url)
+            print(f"{name}: passed on {database} in {time.monotonic() - start:.1f} s")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -40,7 +40,11 @@ const versions = {
   peewee: '4.5.6',
 };
 
-const flask = ['flask==3.1.3', 'flask-sqlalchemy==3.1.1', `flask-migrate==${versions['flask-migrate']}`];
+const flask = [
+  'flask==3.1.3',
+  'flask-sqlalchemy==3.1.1',
+  `flask-migrate==${versions['flask-migrate']}`,
+];
 /** The software that runs on `stockadedb`, and what each needs besides. */
 const applications = /** @type {const} */ ([
   ['celery', []],
@@ -204,14 +208,31 @@ const checkPython = async () => {
 /** They have an environment of their own, because other clients need an older SQLAlchemy. */
 const checkPythonApplications = async () => {
   const python = join(directory, 'applications/bin/python');
-  const common = [join(root, 'clients/python'), 'sqlalchemy==2.1.10', `alembic==${versions.alembic}`];
-  const hosts = cluster.nodes.map((/** @type {{ url: string }} */ { url }) => `host=${new URL(url).host}`);
+  const common = [
+    join(root, 'clients/python'),
+    'sqlalchemy==2.1.10',
+    `alembic==${versions.alembic}`,
+  ];
+  const hosts = cluster.nodes.map(
+    (/** @type {{ url: string }} */ { url }) => `host=${new URL(url).host}`,
+  );
   const url = `stockade://:${token}@?${hosts.join('&')}&ca=${cluster.ca}`;
   spawnSync('python3', ['-m', 'venv', 'applications'], { cwd: directory, stdio: 'inherit' });
   for (const [name, packages] of applications) {
     await checkClient(
       name,
-      [[python, '-m', 'pip', 'install', '-q', `${name}==${versions[name]}`, ...packages, ...common]],
+      [
+        [
+          python,
+          '-m',
+          'pip',
+          'install',
+          '-q',
+          `${name}==${versions[name]}`,
+          ...packages,
+          ...common,
+        ],
+      ],
       () => [python, '-B', join(here, 'applications/check.py'), name, url],
     );
   }

@@ -45,7 +45,9 @@ async def transfer(name):
 async def work(number, ending):
     name = uuid.uuid4().hex
     # Every third attempt may be cancelled at any step, and the first one is for certain.
-    patiences = itertools.chain([0], (None if n % 3 else random.random() / 10 for n in range(10**6)))
+    patiences = itertools.chain(
+        [0], (None if n % 3 else random.random() / 10 for n in range(10**6))
+    )
     for patience in patiences:
         if (await asyncio.wait([ending], timeout=0.2))[0]:
             return

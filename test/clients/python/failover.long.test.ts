@@ -62,7 +62,9 @@ const startTransfers = async (t: TestContext, program: string) => {
 /** A transfer that was cancelled during its commit may be stored, but only once. */
 const assertStored = async (cluster: Cluster, committed: string[], cancelled: string[] = []) => {
   for (const at of allNodes) {
-    const stored = (await cluster.queryReplica(at, 'SELECT name FROM transfer ORDER BY name')).flat();
+    const stored = (
+      await cluster.queryReplica(at, 'SELECT name FROM transfer ORDER BY name')
+    ).flat();
     const expected = [...committed, ...cancelled.filter((name) => stored.includes(name))];
     assert.deepEqual(stored, expected.toSorted());
     assert.deepEqual(await cluster.queryReplica(at, differencesSql), []);
@@ -71,7 +73,10 @@ const assertStored = async (cluster: Cluster, committed: string[], cancelled: st
 };
 
 test('no transfer is lost or doubled, and each error is true', needsPython, async (t) => {
-  const { cluster, waitForProgress, killLeader, finish } = await startTransfers(t, 'tests/transfers.py');
+  const { cluster, waitForProgress, killLeader, finish } = await startTransfers(
+    t,
+    'tests/transfers.py',
+  );
   for (let round = 0; round < (isFullSize ? 10 : 1); round++) {
     await killLeader();
     const pids = processTreeOf(cluster.node((await cluster.waitForLeader()).at).pid);

@@ -32,16 +32,19 @@ test('the client at one node', needsPython, async (t) => {
     await run(['python3', '-m', 'venv', directory]);
     const [pip, ownPython] = [join(directory, 'bin/pip'), join(directory, 'bin/python')];
     const versions = ['-c', join(sources, 'tests/requirements.txt')];
-    await run([pip, 'install', packWheel(directory), ...versions]);
+    const wheel = packWheel(directory);
+    await run([pip, 'install', wheel, ...versions]);
     assert.equal(await run([ownPython, '-c', first], variables, directory), "[(1, 'hello')]\n");
-    await run([pip, 'install', 'sqlalchemy', ...versions]);
+    await run([pip, 'install', `${wheel}[asyncio]`, ...versions]);
     const output = await run([ownPython, '-c', [first, ...later].join('')], variables, directory);
-    assert.match(output, /\nhello!\n$/);
+    assert.match(output, /\nhello!\nHELLO!\n$/);
   });
 
   await t.test('its tests pass', async () => {
     await installPython();
-    const examples = isFullSize ? { ['EXAMPLES']: '1000', ['FULL_SIZE']: '1' } : { ['EXAMPLES']: '40' };
+    const examples = isFullSize
+      ? { ['EXAMPLES']: '1000', ['FULL_SIZE']: '1' }
+      : { ['EXAMPLES']: '40' };
     const added = await stockade(['user', 'token', 'add', 'admin', '--data', cluster.directory]);
     const env = { ...variables, ...examples, ['OTHER_TOKEN']: added.stdout.trim() };
     t.diagnostic(await run([python, '-m', 'pytest', '-q'], env));

@@ -657,6 +657,18 @@ test('abandoned streams, stored texts and collected results are bounded', async 
   assert.deepEqual(codesOf(await db.send(large, large, large)), ['ok', 'ok', 'ok']);
 });
 
+test('infinity is a string as a parameter, and a number in a result', async (context) => {
+  const { db } = await open(context);
+  for (const value of [Infinity, -Infinity]) {
+    const args = [{ type: 'float', value: String(value) }];
+    const [, read] = await db.send(
+      execute('REPLACE INTO parent VALUES (7, ?)', { args }),
+      execute('SELECT v FROM parent WHERE v = ?', { args }),
+    );
+    assert.deepEqual(read?.response?.result?.rows, [[{ type: 'float', value }]]);
+  }
+});
+
 test('nothing of a malformed pipeline runs', async (context) => {
   const { db, leader } = await open(context);
   const values = [

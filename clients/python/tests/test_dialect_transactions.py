@@ -13,7 +13,7 @@ from sqlalchemy import orm
 
 import stockadedb
 
-pytestmark = pytest.mark.filterwarnings("error::sqlalchemy.exc.SAWarning")
+pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")
 
 T = sa.table("t", sa.column("id"), sa.column("v"))
 DDL = "CREATE TABLE u (v)"
@@ -111,7 +111,7 @@ def test_the_application_may_send_its_own_begin(db, engine, before):
 @pytest.mark.parametrize("sql", [DDL, WITH_INSERT])
 @pytest.mark.parametrize("opened", [sa.Engine.connect, orm.Session])
 def test_releasing_a_connection_with_uncommitted_ddl_warns(db, engine, opened, sql):
-    with pytest.warns(sa.exc.SAWarning, match="legacy_transactions=true"), opened(engine) as one:
+    with pytest.warns(RuntimeWarning, match="legacy_transactions=true"), opened(engine) as one:
         one.execute(sa.text(sql))
     with opened(engine) as one:
         one.execute(sa.text(sql))

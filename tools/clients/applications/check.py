@@ -77,7 +77,7 @@ def check_flask_migrate(url):
         ended = subprocess.run(
             arguments, env={**os.environ, **variables}, capture_output=True, text=True
         )
-        assert "SAWarning" not in ended.stderr, ended.stderr
+        assert "RuntimeWarning" not in ended.stderr, ended.stderr
         return ended.stderr if ended.returncode else None
 
     for command in "init", "migrate", "upgrade":

@@ -8,7 +8,7 @@ import sqlite3
 import threading
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from .cluster import Cluster
 from .converters import Converter
@@ -78,7 +78,8 @@ class Connection:
     ProgrammingError = sqlite3.ProgrammingError
     NotSupportedError = sqlite3.NotSupportedError
 
-    def __new__(cls, *_: Any, factory: type[Connection] | None = None, **__: Any) -> Connection:
+    def __new__(cls, *arguments: Any, **options: Any) -> Connection:
+        factory = arguments[5] if len(arguments) > 5 else options.get("factory")
         if factory is not None and not (isinstance(factory, type) and issubclass(factory, cls)):
             raise TypeError("factory must be a subclass of stockadedb.Connection")
         return super().__new__(factory or cls)
@@ -86,21 +87,22 @@ class Connection:
     def __init__(
         self,
         urls: str | Sequence[str],
+        # These are in the order of `sqlite3.connect`.
+        timeout: float = 120,
+        detect_types: int = 0,
+        isolation_level: str | None = "",
+        check_same_thread: bool = True,
+        factory: type[Connection] | None = None,
+        cached_statements: int = 128,
+        uri: bool = False,
         *,
         token: str | Callable[[], str] | None = None,
         token_file: Path | None = None,
         ca: Path | None = None,
         cert: Path | None = None,
         key: Path | None = None,
-        timeout: float = 120,
-        isolation_level: str | None = "",
         autocommit: bool | int = LEGACY_TRANSACTION_CONTROL,
         foreign_keys: bool = True,
-        check_same_thread: bool = True,
-        detect_types: int = 0,
-        factory: type[Connection] | None = None,
-        cached_statements: int = 128,
-        uri: bool = False,
     ) -> None:
         if not timeout > 0:
             raise ValueError("The timeout must be a positive number of seconds")
@@ -123,6 +125,14 @@ class Connection:
         # A transaction that is forgotten would keep other writes waiting. No request can be made
         # while the interpreter exits.
         weakref.finalize(self, _close_in, os.getpid(), self._session).atexit = False
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name):
+            """A `factory` that forgets to call `__init__` gets the error of `sqlite3`."""
+            if name in Connection.__slots__:
+                raise sqlite3.ProgrammingError("Base Connection.__init__ not called.")
+            raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
 
     @property
     def in_transaction(self) -> bool:

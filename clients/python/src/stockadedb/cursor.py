@@ -216,6 +216,8 @@ class Row(Sequence[Any]):
 
     def __getitem__(self, key: int | slice | str) -> Any:
         if not isinstance(key, str):
+            if not (isinstance(key, slice) or hasattr(key, "__index__")):
+                raise IndexError("Index must be int or string")
             return self._values[key]
         for name, value in zip(self._names, self._values, strict=True):
             if name.translate(_ASCII_LOWER) == key.translate(_ASCII_LOWER):

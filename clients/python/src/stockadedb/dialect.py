@@ -158,7 +158,8 @@ class StockadeDialect(SQLiteDialect_pysqlite):
         transactions.commit(dbapi_connection, self._own(dbapi_connection)._open_session())
 
     def do_rollback(self, dbapi_connection: Any) -> None:
-        transactions.rollback(dbapi_connection, self._own(dbapi_connection)._open_session())
+        with transactions.around_rollback(self._own(dbapi_connection)._open_session()):
+            super().do_rollback(dbapi_connection)
 
     def _own(self, dbapi_connection: Any) -> stockadedb.Connection:
         """This module's connection. The pool's proxy passes on its attributes."""

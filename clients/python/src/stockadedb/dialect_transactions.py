@@ -20,8 +20,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from sqlalchemy import exc
-
 from .session import Session, foreign_keys_value, is_begin
 from .statement import Statement
 
@@ -104,12 +102,13 @@ def commit(connection: Any, session: Session) -> None:
         raise
 
 
-def rollback(connection: Any, session: Session) -> None:
+@contextlib.contextmanager
+def around_rollback(session: Session) -> Iterator[None]:
     """Warns if this undoes DDL only because the connection is released."""
     notes = _notes_of(session)
     if notes.warning is not None and _is_explicit_rollback():
         _cancel_warning(notes)
-    connection.rollback()
+    yield
     if notes.warning is not None:
         notes.warning()
 
@@ -177,4 +176,4 @@ def _warn_if_lost(session: Session, commit_count: int) -> None:
             "A connection was released with uncommitted DDL or WITH ... INSERT, UPDATE or DELETE, "
             "which was rolled back. Call commit(), or add legacy_transactions=true to the URL"
         )
-        warnings.warn(message, exc.SAWarning, stacklevel=1)
+        warnings.warn(message, RuntimeWarning, stacklevel=1)

@@ -171,7 +171,7 @@ class Session:
         is_read = all(statement.verb in _READ_VERBS for statement, _ in steps)
         requests = [*chain([*self._pragma_steps(), *bound]), _CLOSE]
         response = self._call("read" if is_read else "write", None, requests)
-        self.commit_count += _may_have_written(steps, response["results"][0])
+        self.commit_count += _may_have_written(steps, chain_response(response["results"]))
         self._end()
         try:
             return self._results_of(chain_response(response["results"]))[-len(bound) :]
@@ -295,7 +295,7 @@ class Session:
         del savepoints[position if verb == "RELEASE" else position + 1 :]
 
 
-def _may_have_written(steps: list[tuple[Statement, Json]], response: Json) -> bool:
+def _may_have_written(steps: list[Step], response: Json) -> bool:
     """For a batch outside a transaction. A write that fails may keep rows, as with OR FAIL."""
     if "error" in response:
         return any(statement.may_write for statement, _ in steps)

@@ -168,6 +168,9 @@ def test_alembic_rebuilds_a_parent_with_the_option_of_the_guide(db, url, tmp_pat
         config.set_main_option("sqlalchemy.url", f"{url}&{options}")
         command.upgrade(config, "head")
 
+    config.set_main_option("sqlalchemy.url", url)
+    command.ensure_version(config)
+    assert db.execute("SELECT * FROM alembic_version").fetchall() == []
     # The failure leaves nothing, not even the copy, so the next attempt works.
     with pytest.raises(sa.exc.IntegrityError, match=r"rows of book.*foreign_keys=false"):
         upgrade("foreign_keys=true")

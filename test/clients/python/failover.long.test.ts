@@ -1,4 +1,4 @@
-// Eight threads or tasks of SQLAlchemy's ORM move money between accounts, while leaders die or stop.
+// Eight threads or tasks of SQLAlchemy's ORM move money, while leaders die or stop.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -97,7 +97,7 @@ test('an async engine survives two kills while tasks are cancelled', needsPython
   await killLeader();
   await killLeader();
   const names = await finish();
-  t.diagnostic(`the longest pause of the event loop was ${names.get('pause')} ms`);
+  t.diagnostic(`the longest pause of the event loop was ${names.get('pause')?.[0]} ms`);
   names.delete('retry');
   assert.deepEqual([...names.keys()].sort(), ['cancelled', 'committed', 'pause']);
   await assertStored(cluster, names.get('committed') ?? [], names.get('cancelled'));

@@ -159,7 +159,7 @@ class StockadeDialect(SQLiteDialect_pysqlite):
 
     def do_rollback(self, dbapi_connection: Any) -> None:
         with transactions.around_rollback(self._own(dbapi_connection)._open_session()):
-            super().do_rollback(dbapi_connection)
+            super().do_rollback(dbapi_connection)  # type: ignore[no-untyped-call]
 
     def _own(self, dbapi_connection: Any) -> stockadedb.Connection:
         """This module's connection. The pool's proxy passes on its attributes."""

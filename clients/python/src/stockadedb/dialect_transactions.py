@@ -11,6 +11,7 @@ The `Session` is used only for what needs no request.
 """
 
 import contextlib
+import re
 import sqlite3
 import sys
 import traceback
@@ -26,6 +27,9 @@ from .statement import Statement
 #: Before which statements a transaction begins, besides those for which `sqlite3` begins one.
 #: With "always", the URL has `begin_before_read`, so the program expects a transaction everywhere.
 Begins = Literal["never", "before_write", "before_read", "always"]
+
+#: Alembic creates its table of versions whenever that is missing, and commits only in a migration.
+_ALEMBIC_TABLE = re.compile(r"CREATE TABLE \S+ \( VERSION_NUM VARCHAR")
 
 _FOREIGN_KEYS_ADVICE = (
     "To migrate with foreign keys off, add foreign_keys=false to the URL "
@@ -117,6 +121,8 @@ def _needs_transaction(statement: Statement, begins: Begins) -> bool:
     if begins in ("before_read", "always"):
         is_foreign_keys = foreign_keys_value(statement) is not None
         return statement.verb not in ("BEGIN", "VACUUM") and not is_foreign_keys
+    if statement.is_ddl and _ALEMBIC_TABLE.match(" ".join(statement.words[:8])):
+        return False
     # The cursor begins the transaction of a statement that `changes_rows`.
     is_write = statement.is_ddl or (statement.is_dml and not statement.changes_rows)
     return begins == "before_write" and (is_write or statement.verb == "SAVEPOINT")

@@ -140,3 +140,22 @@ def test_a_name_that_the_server_has_too_is_warned_about(db):
         assert caught[0].filename == __file__
     with pytest.warns(RuntimeWarning, match="its own collation"):
         db.create_collation("nocase", lambda a, b: 0)
+
+
+@pytest.mark.parametrize(
+    ("sql", "name", "number"),
+    [
+        ("INSERT INTO t VALUES (1, 1), (2, 1)", "SQLITE_CONSTRAINT_UNIQUE", 2067),
+        ("INSERT INTO t VALUES (1, 1), (1, 2)", "SQLITE_CONSTRAINT_PRIMARYKEY", 1555),
+        ("INSERT INTO u VALUES (7)", "SQLITE_CONSTRAINT_FOREIGNKEY", 787),
+        ("INSERT INTO t VALUES ('a', 1)", "SQLITE_MISMATCH", 20),
+        ("SELECT missing", "SQLITE_ERROR", 1),
+    ],
+)
+def test_an_error_has_the_extended_name_and_code(db, sql, name, number):
+    db.execute("CREATE TABLE u (t REFERENCES t)")
+    for mode in True, False:
+        db.autocommit = mode
+        with pytest.raises(sqlite3.Error) as raised:
+            db.execute(sql)
+        assert (raised.value.sqlite_errorname, raised.value.sqlite_errorcode) == (name, number)

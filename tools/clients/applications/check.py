@@ -107,7 +107,7 @@ def check_pandas(url):
     for failing, reason in (
         (pandas.DataFrame({"n": [1, {}]}), "not supported"),
         (pandas.DataFrame({"n": [1], "N": [2]}), "duplicate column"),
-        (pandas.DataFrame({"s": ["x" * 1000] * 20_000}), "MiB|bytes"),
+        (pandas.DataFrame({"s": ["x" * 100_000] * 200}), "MiB|bytes"),
     ):
         try:
             failing.to_sql("frame", engine, if_exists="replace", index=False)

@@ -4,6 +4,7 @@ It prints the lines of transfers.py, and at the end the longest pause of the eve
 """
 
 import asyncio
+import gc
 import itertools
 import os
 import random
@@ -77,6 +78,8 @@ async def main():
     pause, *_ = await asyncio.gather(longest_pause(ending), *(work(n, ending) for n in range(8)))
     # SQLAlchemy may still be closing the session of a cancelled task.
     await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()})
+    # A connection whose return to the pool was cancelled gets there when it is collected.
+    gc.collect()
     assert engine.pool.checkedout() == 0
     os.write(1, f"- {pause * 1000:.0f} pause\n".encode())
 

@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import sqlite3
+import sys
 
 import pytest
 from hypothesis import HealthCheck, given, settings
@@ -24,6 +25,8 @@ SCHEMA = """
     END;
 """
 EMPTY = "DELETE FROM item; DELETE FROM audit"
+#: In Python 3.10 and 3.13.0, the `executemany` of `sqlite3` fails with this clause.
+RETURNING = " RETURNING id" if (3, 11) <= sys.version_info < (3, 12) else ""
 
 conflicts = st.sampled_from(["", "OR ROLLBACK", "OR FAIL", "OR IGNORE", "OR REPLACE"])
 statements = st.builds(
@@ -51,7 +54,7 @@ rows = st.builds(list.__add__, st.lists(good_rows, min_size=2, max_size=9), last
 calls = st.one_of(
     st.tuples(statements, rows),
     st.tuples(statements, rows),
-    st.tuples(st.just("INSERT INTO item (id, v) VALUES (?, ?) RETURNING id"), rows),
+    st.tuples(st.just(f"INSERT INTO item (id, v) VALUES (?, ?){RETURNING}"), rows),
     st.sampled_from(["BEGIN", "COMMIT", "SAVEPOINT a", "ROLLBACK TO a", "RELEASE a"]),
 )
 

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import type { FileSystem } from '#base/io/file-system.ts';
 import type { Alarms } from '#base/telemetry/alarms.ts';
 import { generationsDirectory, pathsOf, readCurrent } from '#db/storage/database-files.ts';
+import { hasOtherGenerations } from '#db/storage/generations.ts';
 import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import type { DurableLog } from '#replication/raft-log/durable-log.ts';
 
@@ -24,8 +25,6 @@ export class MissingFiles {
   readonly #options: MissingFilesOptions;
   /** What the previous poll missed. */
   #suspected: readonly string[] = [];
-  /** The WAL that was last seen, and its writer. A WAL exists only once a writer has opened it. */
-  #openWal: { readonly path: string; readonly pid: number } | undefined;
 
   constructor(options: MissingFilesOptions) {
     this.#options = options;
@@ -52,12 +51,11 @@ export class MissingFiles {
     const isMissing = (path: string): boolean => files.status(path) === undefined;
     try {
       if (isMissing(join(directory, 'CURRENT'))) return join(directory, 'CURRENT');
-      const { database, writeAheadLog: path } = pathsOf(directory, readCurrent(directory, files));
+      const { database, writeAheadLog } = pathsOf(directory, readCurrent(directory, files));
       if (isMissing(database)) return database;
-      const { pid } = supervisor;
-      if (isMissing(path))
-        return this.#openWal?.path === path && this.#openWal.pid === pid ? path : undefined;
-      if (pid !== 0) this.#openWal = { path, pid };
+      // The writer creates the WAL when it opens a generation, and only then removes the old one.
+      const isOpen = supervisor.pid !== 0 && !hasOtherGenerations(this.#options.directory, files);
+      if (isOpen && isMissing(writeAheadLog)) return writeAheadLog;
     } catch {
       // Only a missing name counts. The writer reports a disk that fails in other ways.
     }

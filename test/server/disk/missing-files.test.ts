@@ -1,6 +1,6 @@
 // Which absent files count as deleted.
 import assert from 'node:assert/strict';
-import { renameSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { systemEffects } from '#base/io/effects.ts';
@@ -43,15 +43,17 @@ test('the database, its WAL or CURRENT counts as deleted at the second poll with
 });
 
 test('a file that returns, and a WAL that the writer has not opened, raise nothing', (t) => {
-  const { database, writeAheadLog, supervisor, missing, pollTwice, raised } = watch(t);
-  pollTwice();
+  const { database, writeAheadLog, current, supervisor, missing, pollTwice, raised } = watch(t);
   writeFileSync(writeAheadLog, '');
   renameSync(database, join(dirname(database), 'away'));
   missing.poll();
   renameSync(join(dirname(database), 'away'), database);
   pollTwice();
   rmSync(writeAheadLog);
+  supervisor.pid = 0;
+  pollTwice();
   supervisor.pid = 2;
+  mkdirSync(join(dirname(current), 'the previous generation'));
   pollTwice();
   assert.deepEqual(raised, []);
 });

@@ -7,8 +7,8 @@ import { SchemaDb } from '#db/authorizer/schema-database.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { foldCase, quoteName, quoteString } from '#db/sql/names.ts';
 import { parseUserText } from '#db/sql/statement-text.ts';
-import { refuseCascadingDrop } from '#db/sqlite/cascading-drop.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { refuseKeyActions } from '#db/sqlite/key-actions.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
 import { scriptError } from '#protocol/load-errors.ts';
 import { type InterpretedStatement, interpretScript } from './interpret-script.ts';
@@ -146,7 +146,7 @@ class ScriptRunner {
   #checkDrop(text: string, line: number): void {
     if (this.#engine.value('PRAGMA foreign_keys') !== 1) return;
     for (const statement of parseUserText(text).statements) {
-      const error = refuseCascadingDrop(this.#engine, statement);
+      const error = refuseKeyActions(this.#engine, statement);
       if (error !== undefined) throw scriptError(line, error.message);
     }
   }

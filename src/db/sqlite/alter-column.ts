@@ -33,6 +33,8 @@ export interface AlteredTable {
   readonly name: string;
   /** The new CREATE TABLE. */
   readonly sql: string;
+  /** The column's new declared type, in upper case. */
+  readonly type: string;
   readonly changesDefault: boolean;
   /** The type or the collation may differ, so values may be stored or ordered differently. */
   readonly changesValues: boolean;
@@ -73,6 +75,7 @@ export const alteredTable = (
   return {
     name,
     sql,
+    type: String(shape.type),
     changesDefault: shape.defaultValue !== wasShape.defaultValue,
     changesValues:
       shape.type !== wasShape.type || /collate/i.test(textOf(before, old) + definition),

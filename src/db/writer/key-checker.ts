@@ -65,10 +65,11 @@ export class KeyChecker {
     };
   }
 
-  /** Call it before a statement runs. A replay never checks: older releases let a DROP cascade. */
-  refuseDrop(parsed: ParsedStatement): SqlError | undefined {
-    const isChecked = parsed.verb === 'DROP' && this.isOn && !this.#options.isReplay;
-    return isChecked ? this.#runner.refuseCascadingDrop(parsed) : undefined;
+  /** Call it before a statement runs. A replay never checks: older releases let the actions run. */
+  refuseKeyActions(parsed: ParsedStatement): SqlError | undefined {
+    const mayRunActions = parsed.verb === 'DROP' || parsed.verb === 'ALTER';
+    const isChecked = mayRunActions && this.isOn && !this.#options.isReplay;
+    return isChecked ? this.#runner.refuseKeyActions(parsed) : undefined;
   }
 
   /** Whether a write that ran without enforcement has left a row without its parent. */

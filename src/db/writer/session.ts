@@ -320,7 +320,8 @@ export class Session {
     if (parsed === undefined || (single.cached.refusal ?? parsed.refusal) !== undefined) {
       return this.#runner.run(single, render);
     }
-    const recorded = this.#options.failures.get(single.number) ?? this.#refuseDrop(single, parsed);
+    const recorded =
+      this.#options.failures.get(single.number) ?? this.#refuseKeyActions(single, parsed);
     let outcome: StatementOutcome | typeof keysConflict;
     if (isRead(single)) {
       const isSkipped = this.#options.isReplay || recorded !== undefined;
@@ -345,8 +346,8 @@ export class Session {
   }
 
   /** Records the refusal as a statement that cannot be prepared, which every node skips. */
-  #refuseDrop({ number }: SingleStatement, parsed: ParsedStatement): Failure | undefined {
-    const error = this.#keyChecker.refuseDrop(parsed);
+  #refuseKeyActions({ number }: SingleStatement, parsed: ParsedStatement): Failure | undefined {
+    const error = this.#keyChecker.refuseKeyActions(parsed);
     if (error === undefined) return undefined;
     const failure = { ...error, message: truncateMessage(error.message, 1), unprepared: true };
     this.#options.failures.set(number, failure);

@@ -21,7 +21,6 @@ import { mayChangeNothing, type ParsedStatement, touchesSchema } from '#db/sql/s
 import { withVisibleSchema } from '#db/sql/visible-schema.ts';
 import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import { bindParameters } from '#db/sqlite/bind-parameters.ts';
-import { refuseCascadingDrop } from '#db/sqlite/cascading-drop.ts';
 import type {
   Bindings,
   Engine,
@@ -34,6 +33,7 @@ import {
   objectSeesCounters,
   schemaSeesCounters,
 } from '#db/sqlite/connection-counters.ts';
+import { refuseKeyActions } from '#db/sqlite/key-actions.ts';
 import { MachineError, runInternal, statementErrorFrom } from '#db/sqlite/machine-errors.ts';
 import {
   enforceByteLimit,
@@ -203,9 +203,9 @@ export class StatementRunner {
     return this.keys.mayAffect(parsed, this.#pragmas.has('legacy_alter_table'));
   }
 
-  /** See cascading-drop.ts. */
-  refuseCascadingDrop(parsed: ParsedStatement): SqlError | undefined {
-    return refuseCascadingDrop(this.#engine, parsed);
+  /** See key-actions.ts. */
+  refuseKeyActions(parsed: ParsedStatement): SqlError | undefined {
+    return refuseKeyActions(this.#engine, parsed);
   }
 
   /** Sets a request-scoped pragma other than foreign_keys. */

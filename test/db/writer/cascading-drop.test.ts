@@ -1,4 +1,4 @@
-// With foreign keys on, DROP TABLE never changes the rows of another table.
+// With foreign keys on, DROP TABLE and ALTER COLUMN never change child rows.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { petsSchema, Replicas, rebuildOwner } from './support.ts';
@@ -91,4 +91,63 @@ test('a reference to the table itself counts only if its action would fire a tri
   assert.match(attempt('SET NULL', 'TEMP', 'UPDATE OF up'), /would fire the trigger insert/);
   assert.doesNotMatch(attempt('CASCADE', '', 'INSERT'), /error/);
   assert.deepEqual(db.rows('SELECT * FROM removed'), []);
+});
+
+test('a DROP fails if the actions of its own rows would change a key that children follow', (t) => {
+  const db = new Replicas(t, 'CREATE TABLE other(a)');
+  const attempt = (columns: string, reference: string, value = '1'): string =>
+    db.send([
+      `BEGIN; CREATE TABLE p(id INTEGER UNIQUE, ${columns}); CREATE TABLE c(k REFERENCES ${reference});
+      INSERT INTO p(id) VALUES (1), (2); UPDATE p SET up = 1 WHERE id = 2; UPDATE p SET far = up;
+      INSERT INTO c VALUES (${value}); PRAGMA defer_foreign_keys=ON; DROP TABLE p; ROLLBACK`,
+    ]);
+  const up = 'up UNIQUE REFERENCES p(id) ON DELETE SET NULL';
+  const changesChild = /cannot drop the table p: .* rows of c/;
+  for (const [columns, reference] of [
+    [`${up}, far`, 'p(UP) ON UPDATE CASCADE'],
+    [`${up}, far`, 'p(up) ON UPDATE SET NULL'],
+    [`${up}, far, PRIMARY KEY (up)`, 'p ON UPDATE SET DEFAULT'],
+    [`${up}, far, copy AS (up) UNIQUE`, 'p(copy) ON UPDATE CASCADE'],
+    [`${up}, far UNIQUE REFERENCES p(up) ON UPDATE CASCADE`, 'p(far) ON UPDATE CASCADE'],
+  ] as const) {
+    assert.match(attempt(columns, reference), changesChild, reference);
+    assert.doesNotMatch(attempt(columns, reference, 'NULL'), /error/, reference);
+  }
+  assert.doesNotMatch(attempt(`${up}, far`, 'p(id) ON UPDATE CASCADE'), /error/);
+});
+
+test('ALTER COLUMN fails exactly if converting a parent key would run an action', (t) => {
+  const db = new Replicas(t, 'CREATE TABLE other(a)');
+  const types = ['TEXT', 'VARCHAR(9)', 'INTEGER', 'REAL', 'NUMERIC', 'BLOB'];
+  const alter = (type: string) => `ALTER TABLE p ALTER COLUMN k TO k ${type} UNIQUE`;
+  const create = (type: string, value: string, action = 'SET NULL'): string =>
+    `CREATE TABLE p(k ${type} UNIQUE); CREATE TABLE c(k REFERENCES p(k) ON UPDATE ${action});
+    INSERT INTO p VALUES (${value}); INSERT INTO c SELECT k FROM p`;
+  const keyIn = (table: string) => (db.rows(`SELECT k FROM ${table}`) as unknown[][])[0]?.[0];
+  for (const [type, value] of [
+    ['TEXT', "'01'"],
+    ['TEXT', "'1.5'"],
+    ['TEXT', "'one'"],
+    ['INTEGER', '1'],
+    ['BLOB', '1.5'],
+  ] as const) {
+    for (const next of types) {
+      db.send([create(type, value)]);
+      const before = keyIn('p');
+      const isRefused = /cannot convert the column k of p: .* rows of c/.test(
+        db.send([alter(next)]),
+      );
+      assert.equal(keyIn('c'), before);
+      assert.doesNotMatch(db.send(['PRAGMA foreign_keys=OFF', alter(next)]), /error/);
+      assert.deepEqual(
+        [isRefused, keyIn('c')],
+        [keyIn('p') !== before, before],
+        `${value} as ${next}`,
+      );
+      db.send(['DROP TABLE c; DROP TABLE p']);
+    }
+  }
+  db.send([create('TEXT', "'01'", 'CASCADE')]);
+  assert.match(db.send([alter('INTEGER')]), /cannot convert/);
+  assert.doesNotMatch(db.send(['DELETE FROM c', alter('INTEGER')]), /error/);
 });

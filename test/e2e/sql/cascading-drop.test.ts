@@ -4,9 +4,14 @@ import { test } from 'node:test';
 import { SingleNode } from '#test/e2e/backup/single-node.ts';
 import { restoreRows, storeKinds } from '#test/e2e/backup/stores.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { programOfCommit, releaseWithCascadingDrop } from '#test/e2e/support/old-release.ts';
+import {
+  previousRelease,
+  programOfCommit,
+  releaseWithCascadingDrop,
+} from '#test/e2e/support/old-release.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
-import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
+import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
+import { Cluster, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
 
 process.umask(0o077);
 
@@ -46,3 +51,32 @@ test('a node that missed such a DROP applies it after the upgrade', needsRelease
   for (const at of [0, 1, 2])
     assert.deepEqual(await cluster.queryReplica(at, 'SELECT a FROM t'), [['other']]);
 });
+
+test(
+  'beside the previous release, the leader decides whether ON UPDATE actions run',
+  requiresCommit(previousRelease),
+  async (t) => {
+    const cluster = await Cluster.withoutNodes(2, `raft: { electionMs: ${steadyElectionMs} }\n`);
+    t.after(() => cluster.remove());
+    cluster.node(0).start();
+    cluster.node(1).startWith({ program: programOfCommit(previousRelease) });
+    await waitUntilReady(cluster, 0, 1);
+    await cluster.execute(0, [
+      `CREATE TABLE p(id PRIMARY KEY, up UNIQUE REFERENCES p ON DELETE SET NULL);
+      CREATE TABLE q(k TEXT UNIQUE);
+      CREATE TABLE c(p REFERENCES p(up) ON UPDATE CASCADE, q REFERENCES q(k) ON UPDATE SET NULL);
+      INSERT INTO p VALUES (1, NULL), (2, 1); INSERT INTO q VALUES ('1'); INSERT INTO c VALUES (1, '1')`,
+    ]);
+    const changes = ['ALTER TABLE q ALTER COLUMN k TO k INTEGER UNIQUE', 'DROP TABLE p'];
+    for (const [leader, row] of [
+      [0, [1, '1']],
+      [1, [null, null]],
+    ] as const) {
+      await cluster.transferTo(leader);
+      await cluster.tryExecute(leader, ['PRAGMA foreign_keys=ON', ...changes]);
+      for (const at of [0, 1])
+        assert.deepEqual(await cluster.queryReplica(at, 'SELECT * FROM c'), [row]);
+    }
+    await assertReplicasMatch(cluster);
+  },
+);

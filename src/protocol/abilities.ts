@@ -12,6 +12,8 @@ export const abilities = [
   'witnesses',
   'repeatable-writes',
   'user-denials',
+  // Since 1.7: `Maintenance.erases_results`.
+  'erases-results',
 ] as const;
 
 export type Ability = (typeof abilities)[number];

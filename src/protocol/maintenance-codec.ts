@@ -21,6 +21,17 @@ export const encodeMaintenance = (kind: MaintenanceKind, sender?: Sender): Buffe
     kind: maintenanceKinds.indexOf(kind) + 1,
   });
 
+/** The VACUUM of a purge, which also erases the results that are stored for repeated requests. */
+export const encodePurge = (): Buffer =>
+  Buffer.concat([
+    encodeMaintenance('vacuum'),
+    encodeProto(MaintenanceSchema, { erasesResults: true }),
+  ]);
+
+/** Whether a maintenance command is from {@link encodePurge}. */
+export const erasesResults = (input: Uint8Array): boolean =>
+  decodeProto(MaintenanceSchema, input).erasesResults === true;
+
 /** Undefined for a kind that this version does not know. */
 export const decodeMaintenance = (input: Uint8Array): MaintenanceKind | undefined =>
   maintenanceKinds[decodeProto(MaintenanceSchema, input).kind - 1];

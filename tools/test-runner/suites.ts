@@ -66,6 +66,7 @@ const timeSensitiveTests = [
   'e2e/sql/transactions',
   'e2e/storage/damaged-page',
   'e2e/storage/disk-faults',
+  'e2e/storage/purge-results',
   'orms/orms',
 ];
 

@@ -90,12 +90,19 @@ const errorWithoutResults: Readonly<Record<string, string>> = {
   'rolled-back': repeatedRollbackError,
 } satisfies Record<RequestStatus, string>;
 
-/** Only these rows hold anything that a client has chosen or read. */
+/** Only these rows have a client's key, and the digest of its request. */
 const hasClientKey = `key NOTNULL AND NOT (user = '' AND key GLOB '${purgeKeyPrefix}*')`;
+
+/**
+ * The key of a repeatable write is drawn by a client library. Any other may be an application's
+ * data. Earlier releases share this table, so the row is marked in a column that they do not read
+ * for it: its `transaction_id` is its entry, which no transaction's ID equals.
+ */
+const hasChosenKey = `${hasClientKey} AND transaction_id IS NOT CAST(entry AS TEXT)`;
 
 const queries = {
   keysSince: `SELECT count(*), max(cluster_time_ms) FROM _stockade_requests
-    WHERE ${hasClientKey} AND cluster_time_ms >= ?`,
+    WHERE ${hasChosenKey} AND cluster_time_ms >= ?`,
   rowsThroughKeysBefore: `SELECT count(*) FROM _stockade_requests WHERE entry <=
     (SELECT max(entry) FROM _stockade_requests WHERE ${hasClientKey} AND cluster_time_ms < ?)`,
   byKey: `SELECT entry, status, error, results, digest, cluster_time_ms
@@ -189,6 +196,15 @@ export class IdempotencyStore {
     };
   }
 
+  /** Drops all results, within a transaction. The keys stay, so no request is applied again. */
+  eraseResults(): void {
+    this.#engine.execute(`
+      UPDATE _stockade_requests SET result_bytes = 0, error = '', results = NULL
+        WHERE result_bytes > 0;
+      UPDATE _stockade_request_totals SET result_bytes = 0,
+        results_dropped_through = (SELECT coalesce(max(entry), 0) FROM _stockade_requests)`);
+  }
+
   /** Remembers a request for which {@link knownOutcome} is undefined. */
   insert({ entry, clusterTimeMs, command, status, outcome }: FinishedRequest): void {
     const { user, idempotency, interactive } = command;
@@ -200,7 +216,7 @@ export class IdempotencyStore {
       user,
       idempotency?.key ?? null,
       idempotency?.digest ?? null,
-      interactive?.id ?? null,
+      interactive?.id ?? (idempotency?.since === undefined ? null : String(entry)),
       clusterTimeMs,
       status,
       resultBytes,

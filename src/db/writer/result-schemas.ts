@@ -120,9 +120,9 @@ export const remnants = fields({
   hasSamples: flag,
   /** A load whose chunks are stored. */
   load: maybe(fields({ id: hexDigits(2 * loadIdBytes), isRunning: flag })),
-  /** Idempotency keys, with their stored results. */
+  /** Idempotency keys. */
   keys: fields({
-    /** Those that a retry may still need, and the time until the last of them expires. */
+    /** Those that an application chose and a retry may need, and when the last expires. */
     retained: count(),
     retainedForMs: count({ maximum: idempotencyRetentionMs }),
     /** This many further requests with a key would evict all expired ones. */

@@ -45,7 +45,7 @@ import { commandKindOf, executedFirst } from '#protocol/command-kind.ts';
 import { decodeConfiguration, encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { refusedFileResult } from '#protocol/load-errors.ts';
 import { decodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
-import { decodeMaintenance } from '#protocol/maintenance-codec.ts';
+import { decodeMaintenance, erasesResults } from '#protocol/maintenance-codec.ts';
 import { type Outcome, outcomeBytesOf } from '#protocol/outcome.ts';
 import { decodeProposal, type Execution, type Proposal } from '#protocol/proposal.ts';
 import { malformedMessage, noBytes } from '#protocol/protobuf.ts';
@@ -491,6 +491,8 @@ export class StateMachine {
   #maintain(entry: EntryId, proposal: Proposal): undefined {
     const kind = decodeMaintenance(proposal.command);
     if (kind === undefined) throw malformedMessage('maintenance of an unknown kind');
+    // Before the copy, whose free space would otherwise have them. A crash only repeats this.
+    if (erasesResults(proposal.command)) this.commitNoOp(() => this.idempotency.eraseResults());
     if (kind === 'optimize') this.#executeCommitted(entry, proposal, analyzeCommand, 0);
     else this.#vacuum(this.#positionAfter(entry, proposal, chainOf('')));
     if (!this.#isReplaced) this.options.store.writeValue(maintenanceKey(kind), proposal.timeMs);

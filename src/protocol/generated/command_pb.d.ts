@@ -69,6 +69,7 @@ export interface Maintenance {
   requestId?: string;
   credentialId?: string;
   clientAddress?: string;
+  erasesResults?: boolean;
 }
 
 export declare const MaintenanceSchema: Schema<Maintenance>;

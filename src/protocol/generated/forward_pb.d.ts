@@ -136,4 +136,5 @@ export interface Maintenance {
   requestId?: string;
   credentialId?: string;
   clientAddress?: string;
+  erasesResults?: boolean;
 }

@@ -571,6 +571,11 @@ const descriptor = {
          "oneof": [
           "clientAddress"
          ]
+        },
+        "_erasesResults": {
+         "oneof": [
+          "erasesResults"
+         ]
         }
        },
        "fields": {
@@ -609,6 +614,14 @@ const descriptor = {
          "type": "string",
          "id": 6,
          "protoName": "client_address",
+         "options": {
+          "proto3_optional": true
+         }
+        },
+        "erasesResults": {
+         "type": "bool",
+         "id": 7,
+         "protoName": "erases_results",
          "options": {
           "proto3_optional": true
          }

@@ -14,7 +14,7 @@ import { accepted } from '#http/service/data-request.ts';
 import { type Idempotency, purgeKeyPrefix } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { encodeLoadStep } from '#protocol/load-step.ts';
-import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
+import { encodeMaintenance, encodePurge } from '#protocol/maintenance-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { errorMessageOf } from '#server/maintenance.ts';
 import type { RaftNode } from '#server/raft-node.ts';
@@ -49,7 +49,22 @@ export const rewriteDatabase = async (node: RaftNode, waitMs: number): Promise<P
   ];
   await evictExpiredKeys(node, keys.requestsToEvict);
   if (hasSamples) await replicate(node, 'ANALYZE', encodeMaintenance('optimize'));
-  return { index: await replicate(node, 'VACUUM', encodeMaintenance('vacuum')), remaining };
+  const index = await replicate(node, 'VACUUM', encodePurge());
+  return { index, remaining: [...remaining, ...describeKeptResults(node)] };
+};
+
+/** A member that has never connected announces nothing, and cannot confirm the purge anyway. */
+const describeKeptResults = ({ members }: RaftNode): string[] => {
+  const outdated = members.all
+    .map(({ name }) => name)
+    .filter((name) => {
+      const announced = members.abilitiesOf(name);
+      return announced.length > 0 && !announced.includes('erases-results');
+    });
+  if (outdated.length === 0) return [];
+  return [
+    `the results of recent writes, such as the rows of RETURNING, on ${outdated.join(', ')}, until you upgrade every member and purge again`,
+  ];
 };
 
 const findRemnants = async (node: RaftNode, waitMs: number): Promise<Remnants> => {
@@ -174,7 +189,7 @@ const describeRemaining = (remnants: Remnants, nowMs: number): string[] => {
   if (keys.retained > 0) {
     const expiry = formatTime(nowMs + keys.retainedForMs);
     remaining.push(
-      `the idempotency keys and results that retries need (${keys.retained}), until a purge after ${expiry}`,
+      `the idempotency keys that applications chose, which retries need (${keys.retained}), until a purge after ${expiry}`,
     );
   }
   if (otherVirtualTables.length > 0) {

@@ -140,7 +140,7 @@ test('history, undo and purge see one write, and a rebuilt cluster does not repe
   assert.match(undone.stdout + undone.stderr, /^t +0 +0 +1$/m);
 
   const purged = await stockade(['purge', '--force', '--data', original.file.nodes[0]?.data ?? '']);
-  assert.match(purged.stdout + purged.stderr, /keys and results that retries need \(1\)/);
+  assert.match(purged.stdout, /^n1: purged$/m);
   await original.stop();
 
   const rebuilt = await startPatientCluster(1, settings);

@@ -312,7 +312,7 @@ test('a skipped VACUUM is no confirmation', async (t) => {
   assert.match((await purge()).stdout, /n1: purged/);
 });
 
-test('the results for retries and the chunks of a load stay only until they expire', async (t) => {
+test('results are erased, and keys and the chunks of a load stay only until they expire', async (t) => {
   const [leader, follower] = await openNodePair(t);
   await makeLeader(leader, follower);
   const { writes, config } = leader.raftNode;
@@ -336,16 +336,18 @@ test('the results for retries and the chunks of a load stay only until they expi
         transaction: false,
         changesSchema: false,
         schemaIndex: writes.feed.schemaIndex,
-        idempotency: { key: `key-${number}`, digest: Buffer.alloc(32), render: 1 },
+        idempotency: { key: markerOf(5 + number), digest: Buffer.alloc(32), render: 1 },
       }),
     );
   await leader.write('CREATE TABLE t(a)');
   for (let number = 0; number < 5; number++) await sendWithKey(number);
   assert.match(await runPurge(), /retries need \(5\), until a purge after 20/);
+  // The markers of the keys, and not those of the results.
   assert.deepEqual(Object.values(await search(config.node.data)), [5]);
-  assert.partialDeepStrictEqual(await sendWithKey(0), { outcome: { kind: 'repeated' } });
+  const outcome = { kind: 'repeated', lost: true };
+  assert.partialDeepStrictEqual(await sendWithKey(0), { outcome });
 
-  const chunk = { load: Buffer.alloc(loadIdBytes), bytes: 0, data: Buffer.from(markerOf(9)) };
+  const chunk = { load: Buffer.alloc(loadIdBytes), bytes: 0, data: Buffer.from(markerOf(10)) };
   await submit(encodeLoadStep({ kind: 'chunk', ...caller, ...chunk }));
   await assert.rejects(runPurge(), { code: 'database_locked' });
   const { clusterClock } = writes.feed;

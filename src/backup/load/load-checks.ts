@@ -2,7 +2,7 @@
 import * as Type from 'typebox';
 import type { ChildChecks } from '#base/ipc/child-channel.ts';
 import { fitsRange } from '#base/ipc/job.ts';
-import { bytes, fields, ignored, kinds, shapeOf, text } from '#base/json/message-shape.ts';
+import { bytes, fields, flag, ignored, kinds, shapeOf, text } from '#base/json/message-shape.ts';
 import { count, hexDigits } from '#base/json/shapes.ts';
 import { commandStatementsMax } from '#base/limits.ts';
 import type { LoadService } from './load-main.ts';
@@ -30,6 +30,7 @@ export const loadChecks: ChildChecks<LoadService> = {
         digest: hexDigits(64),
         baseIndex: count(),
         result: text,
+        otherForeignKeys: Type.Optional(flag),
         rebuiltTables: Type.Immutable(Type.Array(text)),
       }),
     ),

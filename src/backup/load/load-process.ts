@@ -10,6 +10,7 @@ import { startJob } from '#base/ipc/job.ts';
 import { killIfOrphaned } from '#base/ipc/lifecycle.ts';
 import { loadBytesPerMsMin } from '#base/limits.ts';
 import { describeRebuiltIndexes } from '#db/sqlite/damage.ts';
+import { describeOtherForeignKeys } from '#db/storage/cluster-settings.ts';
 import { uploadsDirectory } from '#db/storage/generations.ts';
 import type { LoadJob } from '#protocol/backend.ts';
 import { loadChecks } from './load-checks.ts';
@@ -71,11 +72,16 @@ export const openLoad = async (
     },
     build: async () => {
       killIfOrphaned(job);
-      const { rebuiltTables, ...file } = await inTime(job.calls.build(), workBytes);
-      const isRebuilt = rebuiltTables.length > 0;
+      const built = await inTime(job.calls.build(), workBytes);
+      const { rebuiltTables, otherForeignKeys, ...file } = built;
+      const warnings: string[] = [];
+      if (rebuiltTables.length > 0)
+        warnings.push(`index_rebuilt: ${describeRebuiltIndexes(rebuiltTables)}`);
+      if (otherForeignKeys !== undefined)
+        warnings.push(`foreign_keys_differ: ${describeOtherForeignKeys(otherForeignKeys)}`);
       return {
         ...file,
-        warning: isRebuilt ? `index_rebuilt: ${describeRebuiltIndexes(rebuiltTables)}` : '',
+        warning: warnings.join('; '),
         digest: Buffer.from(file.digest, 'hex'),
         read: (position, bytes) => inTime(job.calls.read({ position, bytes })),
       };

@@ -48,6 +48,8 @@ export interface RestoreFileInfo {
   readonly index?: number;
   /** For a store; see `RestoredDatabase`. */
   readonly otherEngines?: readonly string[];
+  /** The `db.foreignKeys` of its cluster, if the backup records that. */
+  readonly foreignKeys?: boolean | undefined;
   /** The tables whose indexes did not match them, and were rebuilt. */
   readonly rebuiltTables: readonly string[];
 }
@@ -147,7 +149,7 @@ const fetchFor = async (
     await job.calls.check(job.path);
     return { name: basename(origin.path) };
   }
-  const { name, index, otherEngines } = await withCatalog(
+  const { name, index, otherEngines, foreignKeys } = await withCatalog(
     { path, origin },
     signal,
     (catalog, target, options) => {
@@ -156,7 +158,7 @@ const fetchFor = async (
     },
   );
   files.rename(path, job.path);
-  return { name, index, otherEngines };
+  return { name, index, otherEngines, foreignKeys };
 };
 
 interface FetchRequest {
@@ -175,7 +177,7 @@ const prepareFile = async (
   preparedPath = path;
   await using converter = confinedSqlite(signal)({ directory: `${path}.convert` });
   const source = await fetchFor(converter, origin, path, signal);
-  const rebuiltTables = await converter.calls.convert(converter.path);
+  const converted = await converter.calls.convert(converter.path);
   await converter.moveResult(path);
   // The backup may have taken over the process that converted it, so another checks the result.
   await using checker = confinedSqlite(signal)({ directory: `${path}.check` });
@@ -183,7 +185,8 @@ const prepareFile = async (
   await checker.calls.makeFirstSnapshot({ path: checker.path, owner });
   await checker.moveResult(path);
   syncFile(path, files);
-  return { ...source, rebuiltTables, path };
+  // A replay has dropped the record from its file, and reports it in `source`.
+  return { ...converted, ...source, path };
 };
 
 const service = {

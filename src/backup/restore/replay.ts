@@ -47,6 +47,8 @@ export interface RestoredDatabase extends FileContent {
   readonly timeMs: number;
   /** The engines with another SQLite build whose writes were replayed. Values may differ. */
   readonly otherEngines: readonly string[];
+  /** The `db.foreignKeys` of its cluster, if the backup records that. */
+  readonly foreignKeys?: boolean | undefined;
   /** With `triesLoad`: the tables whose indexes a load would rebuild, if there are any. */
   readonly rebuiltTables?: readonly string[];
 }
@@ -118,6 +120,7 @@ export const restoreDatabase = async (
     digest,
     rows,
     otherEngines: end.otherEngines,
+    foreignKeys: end.foreignKeys,
     ...(rebuiltTables.length > 0 && { rebuiltTables }),
   };
 };

@@ -2,7 +2,7 @@
 import * as Type from 'typebox';
 import { undoReportSchema } from '#backup/undo/report.ts';
 import type { ChildChecks } from '#base/ipc/child-channel.ts';
-import { fields, ignored, shapeOf, text } from '#base/json/message-shape.ts';
+import { fields, flag, ignored, maybe, shapeOf, text } from '#base/json/message-shape.ts';
 import { count, hexDigits } from '#base/json/shapes.ts';
 import type { SqliteService } from './sqlite-service.ts';
 
@@ -26,10 +26,15 @@ export const sqliteChecks: ChildChecks<SqliteService> = {
     startReplay: ignored,
     apply: ignored,
     finishReplay: shapeOf(
-      fields({ index: count(), timeMs: dateMs, otherEngines: Type.Array(word) }),
+      fields({
+        index: count(),
+        timeMs: dateMs,
+        foreignKeys: maybe(flag),
+        otherEngines: Type.Array(word),
+      }),
     ),
     writeUndo: shapeOf(undoReportSchema),
-    convert: shapeOf(names),
+    convert: shapeOf(fields({ rebuiltTables: names, foreignKeys: maybe(flag) })),
     makeFirstSnapshot: ignored,
     tryLoad: shapeOf(names),
   },

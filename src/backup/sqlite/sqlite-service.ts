@@ -101,13 +101,13 @@ export const createSqliteService = (effects: NodeEffects) => {
       return writeScript(path, recorder, effects);
     },
 
-    /** Converts a database in place, as a load does. Returns the tables with rebuilt indexes. */
-    convert: (path: string): readonly string[] => {
+    /** Converts a database in place, as a load does. Returns as {@link convertFile}. */
+    convert: (path: string) => {
       requireDiskSpace(dirname(path), (copiesOnDisk - 1) * fileBytes(path, files), files);
       const converted = `${path}.converted`;
-      const { rebuiltTables } = convertFile(path, converted, files, false);
+      const found = convertFile(path, converted, files, false);
       files.rename(converted, path);
-      return rebuiltTables;
+      return found;
     },
 
     /** As {@link makeFirstSnapshot}. */

@@ -3,17 +3,19 @@
 import { resolve } from 'node:path';
 import { Option } from '@commander-js/extra-typings';
 import type { StoreOrigin } from '#backup/restore/fetch-main.ts';
+import type { RestoredDatabase } from '#backup/restore/replay.ts';
 import { readIdentities } from '#backup/store/open-store.ts';
 import { integerIn } from '#base/command-line/parsers.ts';
-import { inform } from '#base/command-line/process-io.ts';
+import { inform, report } from '#base/command-line/process-io.ts';
 import { CodedError } from '#base/errors.ts';
 import { invariant } from '#base/invariant.ts';
 import { followLink, systemFiles } from '#base/io/file-system.ts';
 import { checkOutput } from '#base/io/save-output.ts';
-import { withClient } from '#cli/client/api-client.ts';
+import { type ApiClient, withClient } from '#cli/client/api-client.ts';
 import { clientCommand, findServer } from '#cli/client/connection-options.ts';
 import { loadFile, saveFile } from '#cli/client/transfer.ts';
 import { findTarget, isUrl, namedTarget } from '#cli/target.ts';
+import { describeOtherForeignKeys } from '#db/storage/cluster-settings.ts';
 import { describeRestored, withReplay } from './replay-job.ts';
 import { parseResumePoint, restoreInSteps } from './restore-in-steps.ts';
 import {
@@ -113,7 +115,12 @@ export const restoreCommand = clientCommand('restore')
     const isFound = namedTarget({ data, server: named }) === undefined && server !== config;
     return withClient({ ...credentials, server: isFound ? undefined : server }, async (client) => {
       const load = (path: string) => loadFile(client, path);
-      if (origin !== undefined) return restoreFrom(origin, load, 'loaded');
+      const warnAndLoad = async (path: string, { foreignKeys }: RestoredDatabase) => {
+        if (foreignKeys !== undefined && (await foreignKeysOf(client)) === !foreignKeys)
+          report(`warning: ${describeOtherForeignKeys(foreignKeys)}`);
+        await load(path);
+      };
+      if (origin !== undefined) return restoreFrom(origin, warnAndLoad, 'loaded');
       invariant(file !== undefined, 'a restore has a file or an origin');
       if (options.inSteps) await restoreInSteps(client, file, options.resume);
       else if (identity === undefined) await loadFile(client, file, options.replace);
@@ -134,13 +141,27 @@ const requireSameCluster = (other: string, server: string): void => {
   });
 };
 
-const restoreFrom = (origin: StoreOrigin, use: (path: string) => Promise<void>, outcome: string) =>
+/** The cluster's `db.foreignKeys`. Undefined if the user has neither `status` nor `query`. */
+const foreignKeysOf = async (client: ApiClient): Promise<boolean | undefined> => {
+  for (const path of ['/status', '/db/query?level=none&associative&q=PRAGMA+foreign_keys']) {
+    const response = await client.request({ path }).catch(() => '');
+    const value = /"foreign_keys":(true|false|0|1)\b/.exec(response)?.[1];
+    if (value !== undefined) return value === 'true' || value === '1';
+  }
+  return undefined;
+};
+
+const restoreFrom = (
+  origin: StoreOrigin,
+  use: (path: string, database: RestoredDatabase) => Promise<void>,
+  outcome: string,
+) =>
   withReplay(
     (job, path) => job.restore({ path, origin }),
     async (database, path) => {
       inform(`${database.name} is downloaded and verified`);
       inform(`restored up to ${describeRestored(database)}`);
-      await use(path);
+      await use(path, database);
       inform(`the database is ${outcome}`);
     },
   );

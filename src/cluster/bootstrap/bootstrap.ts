@@ -25,6 +25,7 @@ import {
   decide,
   initialMemberOf,
   isReleased,
+  lostCreatorAdvice,
   obstacleText,
   otherNodesOf,
   type View,
@@ -318,6 +319,7 @@ export class Bootstrap {
     if (reason === this.#lastReason && nowMs - this.#lastLoggedMs < logRepeatMs) return;
     this.#lastReason = reason;
     this.#lastLoggedMs = nowMs;
-    this.#options.log.info({ reason }, 'no cluster yet');
+    const level = reason.includes(lostCreatorAdvice) ? 'error' : 'info';
+    this.#options.log[level]({ reason }, 'no cluster yet');
   }
 }

@@ -42,6 +42,9 @@ export type Decision =
   /** All nodes agree. Another node creates the cluster. */
   | { readonly kind: 'agree'; readonly creator: InitialMember; readonly digest: string };
 
+/** A reason that has this, also one of another node, lasts until the operator acts. */
+export const lostCreatorAdvice = 'see "If the first node is lost" in docs/guides/rebuilding.md';
+
 const wait = (reason: string): Decision => ({ kind: 'wait', reason });
 const refuse = (reason: string, hint: string): Decision => ({ kind: 'refuse', reason, hint });
 
@@ -193,6 +196,11 @@ const checkOwnCommitment = (
   if (commitment === undefined) return undefined;
   const initialMembers = [self, ...others.map(initialMemberOf)];
   if (commitment.proposal === configurationDigest(initialMembers)) return undefined;
+  const creator = others.find(({ name }) => name === commitment.creator);
+  if (creator !== undefined && creator.introduction.storeId !== commitment.creatorStoreId)
+    return wait(
+      `${creator.name} has lost its data since it began the cluster; ${lostCreatorAdvice}`,
+    );
   return wait(
     `this node committed to a different initial configuration from ${commitment.creator}; start ${commitment.creator} or empty this node's data directory`,
   );

@@ -8,7 +8,7 @@ import { defineDeterministicFunctions } from '#db/determinism/deterministic-func
 import { checkSchema } from '#db/snapshot/check-schema.ts';
 import { checkTable, checkTables } from '#db/snapshot/find-damage.ts';
 import { quoteName, quoteString } from '#db/sql/names.ts';
-import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
+import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import {
   columnsOf,
   deletePrivateStatistics,
@@ -17,12 +17,14 @@ import {
   type StoredObject,
   tablesOf,
 } from '#db/sqlite/schema-objects.ts';
+import { recordedSettings } from '#db/storage/cluster-settings.ts';
 import {
   applySettings,
   checkSqliteVersion,
   readerSettings,
 } from '#db/storage/connection-settings.ts';
 import { headerMagic, pageBytesFrom } from '#db/storage/database-files.ts';
+import { PositionStore } from '#db/storage/position.ts';
 import {
   checkFile,
   checkPages,
@@ -43,6 +45,8 @@ export interface ConvertedFile {
   readonly digest: string;
   /** The tables whose indexes did not match them, and were rebuilt. */
   readonly rebuiltTables: readonly string[];
+  /** See {@link recordedForeignKeys}. */
+  readonly foreignKeys: boolean | undefined;
 }
 
 /**
@@ -58,8 +62,9 @@ export const convertFile = (
   to: string,
   files: FileSystem,
   isOwn = false,
-): Pick<ConvertedFile, 'rebuiltTables'> => {
+): Pick<ConvertedFile, 'rebuiltTables' | 'foreignKeys'> => {
   normalizeHeader(from, files);
+  const foreignKeys = recordedForeignKeys(from);
   const needsStatistics = !isOwn && withFileErrors(() => hasStatistics(from));
   withFileErrors(() => convertQuotes(from));
   withFileErrors(() => convertEncoding(from, to, files));
@@ -68,7 +73,7 @@ export const convertFile = (
   checkFile(to, files, false);
   const rebuiltTables = withFileErrors(() => rebuildIndexes(to, !isOwn));
   if (needsStatistics) withFileErrors(() => withFunctions(to, false, gatherStatistics));
-  return { rebuiltTables };
+  return { rebuiltTables, foreignKeys };
 };
 
 /** Drops trailing bytes, and clears WAL mode because no WAL comes with an upload. */
@@ -108,6 +113,24 @@ const hasStatistics = (path: string): boolean => {
     tablesOf(engine).some(({ name, kind }) => name === 'sqlite_stat1' && kind === 'table') &&
     engine.value('SELECT 1 FROM main.sqlite_stat1') === 1
   );
+};
+
+/**
+ * The `db.foreignKeys` of the cluster that a file is from. Only a backup in a store records it, so
+ * it is undefined for any other file, and for one that cannot be read.
+ */
+export const recordedForeignKeys = (path: string): boolean | undefined => {
+  try {
+    using engine = openEngine(path, { readonly: true });
+    applySettings(engine, readerSettings);
+    const isOrdinary = tablesOf(engine).some(
+      ({ name, kind }) => name === '_stockade_values' && kind === 'table',
+    );
+    return isOrdinary ? recordedSettings(new PositionStore(engine))?.foreignKeys : undefined;
+  } catch (thrown) {
+    if (sqlErrorFrom(thrown) === undefined) throw thrown;
+    return undefined;
+  }
 };
 
 const gatherStatistics = (engine: Engine): void => {

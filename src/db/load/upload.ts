@@ -38,7 +38,9 @@ export type UploadPlan =
   /** `bytes`: how much data a build has to go through. */
   | ((WritePlan | { readonly kind: 'replace' | 'extend' }) & { readonly bytes: number });
 
-export interface BuiltFile extends ConvertedFile {
+export interface BuiltFile extends Omit<ConvertedFile, 'foreignKeys'> {
+  /** The `db.foreignKeys` that a backup records, if this cluster has the other value. */
+  readonly otherForeignKeys?: boolean;
   /** The applied index of the database that it extends; 0 if it replaces the database. */
   readonly baseIndex: number;
   /** The element of `results` for SQL text, as JSON; empty for a database file. */
@@ -159,7 +161,16 @@ export class Upload {
     const { dataDirectory, files, random } = this.#options;
     const script = this.#script;
     if (script === undefined) {
-      return { ...this.#convert(this.#inputPath, false), baseIndex: 0, result: '' };
+      const { foreignKeys, ...file } = this.#convert(this.#inputPath, false);
+      const isOther =
+        foreignKeys !== undefined &&
+        foreignKeys !== readSchema(currentDatabaseFiles(dataDirectory, files).database).foreignKeys;
+      return {
+        ...file,
+        ...(isOther && { otherForeignKeys: foreignKeys }),
+        baseIndex: 0,
+        result: '',
+      };
     }
     const path = this.#scratchPath;
     let baseIndex = 0;
@@ -187,7 +198,8 @@ export class Upload {
     };
     const { lastInsertId, rowsAffected } = runScript(path, this.#statements(), options);
     const result = formatWriteResult(0, lastInsertId, rowsAffected, 0);
-    return { ...this.#convert(path, true), baseIndex, result };
+    const { foreignKeys: _, ...file } = this.#convert(path, true);
+    return { ...file, baseIndex, result };
   }
 
   /** Reads from the built file. */

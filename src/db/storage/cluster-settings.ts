@@ -90,3 +90,7 @@ export const requireSettings = (store: PositionStore, context: Uint8Array): void
     throw mismatchError(cluster);
   }
 };
+
+/** The warning for a backup that is loaded into a cluster with the other `db.foreignKeys`. */
+export const describeOtherForeignKeys = (wereOn: boolean): string =>
+  `the backup is from a cluster with foreign keys ${wereOn ? 'on' : 'off'}, but this cluster has them ${wereOn ? 'off' : 'on'} for good. To keep the setting, restore it into a new cluster that is created ${wereOn ? 'with' : 'without'} --foreign-keys`;

@@ -95,17 +95,32 @@ const beginRestore = async (options: CreationOptions): Promise<Beginning> => {
   const { config, effects, log } = options;
   const { file = '', store, name, cluster, to, before, onFailure } = config.restore.auto;
   const target = { name, cluster, to, before: before || undefined };
+  let backup: RestoreFileInfo;
   try {
     const origin: BackupOrigin =
       store === undefined
         ? { kind: 'file', path: file }
         : { kind: 'store', store: readStoreSettings(store, effects.files), target };
-    return { backup: await storeGeneration(options, origin) };
+    backup = await storeGeneration(options, origin);
   } catch (error) {
     if (!(error instanceof CodedError) || onFailure === 'refuse') throw error;
     log.error({ err: error }, 'the backup could not be restored: starting with an empty database');
     return {};
   }
+  requireChosenForeignKeys(config, backup);
+  return { backup };
+};
+
+/** The setting cannot be changed later, so its default must not replace the backup's value. */
+const requireChosenForeignKeys = (config: NodeConfig, { foreignKeys }: RestoreFileInfo): void => {
+  if (foreignKeys !== true || 'db.foreignKeys' in config.givenTexts) return;
+  throw new CodedError(
+    'config_invalid',
+    'the backup is from a cluster with foreign keys on, but db.foreignKeys is not set here',
+    {
+      hint: 'Set db.foreignKeys to true on every node, and start again. To turn foreign keys off for good, set it to false.',
+    },
+  );
 };
 
 /** Takes the newest state of the node's own store, and announces the new cluster there. */
@@ -124,6 +139,7 @@ const beginRebuild = async (options: CreationOptions): Promise<Beginning> => {
     const target = { ...history, before: index + 1 };
     const origin: BackupOrigin = { kind: 'store', store: store(), target };
     backup = await storeGeneration(options, origin).catch(refuseRebuild);
+    requireChosenForeignKeys(config, backup);
   }
   await job.calls.announce({ store: store(), cluster });
   return { backup, origin: { cluster, isStarting: true, ...(predecessor && { predecessor }) } };

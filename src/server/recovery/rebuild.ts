@@ -6,6 +6,7 @@
 import { CodedError } from '#base/errors.ts';
 import type { Alarms } from '#base/telemetry/alarms.ts';
 import type { Logger } from '#base/telemetry/logger.ts';
+import { lostCreatorAdvice } from '#cluster/bootstrap/initial-configuration.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import type { RecordChanges } from '#cluster/membership/record-changes.ts';
 import type { NodeConfig } from '#config/config.ts';
@@ -27,8 +28,6 @@ const scanBytesMax = 64 * 1024;
 
 /** The first entry of a leader. Once it is applied, a majority has what the cluster began with. */
 export const confirmingIndex = 2;
-
-const startAgain = 'see "If the first node is lost" in docs/guides/rebuilding.md';
 
 /** Whether the settings have a new cluster begin with a backup. */
 export const startsFromBackup = ({ backup, restore }: NodeConfig): boolean =>
@@ -81,7 +80,7 @@ export class Rebuild {
       run: () => {
         alarms.raise(
           'rebuild_failed',
-          `this node has no data yet, and no leader that could send it. Start the node that created the cluster. If that is lost for good, and all other nodes have this alarm, start them again with empty data directories; ${startAgain}`,
+          `this node has no data yet, and no leader that could send it. Start the node that created the cluster. If that is lost for good, and all other nodes have this alarm, start them again with empty data directories; ${lostCreatorAdvice}`,
         );
         return Infinity;
       },
@@ -133,7 +132,7 @@ export class Rebuild {
         'not_ready',
         'an earlier release began it, and has not loaded the data',
         {
-          hint: `Let a node of that release lead, or start all nodes with empty data directories; ${startAgain}.`,
+          hint: `Let a node of that release lead, or start all nodes with empty data directories; ${lostCreatorAdvice}.`,
         },
       );
     }

@@ -254,3 +254,15 @@ test('a new node does not trust a denied voter that responds, whatever that one 
   }
   assert.match(reasonOf(viewOf(4, [listing(3, 3, 4), honest])), /^wait: .* stop any denied node/);
 });
+
+test('if the creator returns with another disk, every node names the steps to take', () => {
+  const emptied = { ...initialMember(1), storeId: 'f'.repeat(32) };
+  const seen = [emptied, ...three.slice(1)];
+  const second = viewOf(2, [contact(1, { ...emptied, seen }), contact(3, { seen })], {
+    commitment,
+  });
+  const obstacle = obstacleText(second);
+  const others = [2, 3].map((at) => contact(at, { seen, obstacle, commitment: digest }));
+  for (const view of [second, viewOf(1, others, { self: emptied })])
+    assert.match(reasonOf(view), /n1 has lost its data.*"If the first node is lost" in docs/);
+});

@@ -2,7 +2,12 @@
 import { join } from 'node:path';
 import { CodedError } from '#base/errors.ts';
 import { systemEffects } from '#base/io/effects.ts';
-import { createDirectories, systemErrorCode, systemFiles } from '#base/io/file-system.ts';
+import {
+  createDirectories,
+  type FileReader,
+  systemErrorCode,
+  systemFiles,
+} from '#base/io/file-system.ts';
 import { type FileEffects, writeNewFile } from '#base/io/write-file-atomically.ts';
 import { readPublicText } from '#config/data-directory/node-files.ts';
 import { type Holder, profiles } from './pki/holder.ts';
@@ -46,6 +51,28 @@ export const hideFromGit = (directory: string, effects: FileEffects): void =>
   writeNewFile({ path: join(directory, '.gitignore'), content: '*\n' }, effects);
 
 /**
+ * Checks a directory that was just created with mode 0700. If it has another, no `chmod` helps.
+ *
+ * @param shown the path to name in the error
+ * @param option the option that chooses the directory
+ * @throws CodedError `file_permissions`
+ */
+export const requireFileModes = (
+  path: string,
+  files: FileReader,
+  { shown, option }: { readonly shown: string; readonly option: string },
+): void => {
+  if (((files.status(path)?.mode ?? 0) & 0o027) === 0) return;
+  throw new CodedError(
+    'file_permissions',
+    `the file system of ${shown} does not keep file modes, so it cannot keep keys private`,
+    {
+      hint: `Choose a directory on another file system with ${option}. Under WSL, use one in your Linux home directory, and not in /mnt/c.`,
+    },
+  );
+};
+
+/**
  * Creates a directory for keys, with mode 0700, if it is missing.
  *
  * @throws CodedError `file_permissions` if other users can write to it, or it is a symbolic link
@@ -54,6 +81,7 @@ export const ensureDirectory = (path: string): void => {
   // A directory that exists may hold files that Git should see.
   if (!exists(path)) {
     createDirectories(path, systemFiles);
+    requireFileModes(path, systemFiles, { shown: path, option: '--authority or --out' });
     hideFromGit(path, systemEffects);
   }
   if (systemFiles.status(path)?.kind === 'directory' && !isWritableByOthers(path)) return;

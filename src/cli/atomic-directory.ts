@@ -19,7 +19,7 @@ import {
 } from '#base/io/file-system.ts';
 import { isProcessAlive, readProcFile, statFieldsOf } from '#base/io/proc.ts';
 import { type FileEffects, writeNewFile } from '#base/io/write-file-atomically.ts';
-import { hideFromGit } from '#certs-tool/files.ts';
+import { hideFromGit, requireFileModes } from '#certs-tool/files.ts';
 
 /** Writes a new file. The default mode is 0600. */
 export type WriteText = (path: string, text: string, mode?: number) => void;
@@ -47,6 +47,7 @@ export const createDirectoryAtomically = <Result>(
     const result = withSignalsDeferred(() => {
       files.createDirectory(temporary);
       try {
+        requireFileModes(temporary, files, { shown: root, option: '--data DIR' });
         hideFromGit(temporary, { files, random });
         const populated = populate(temporary);
         syncDirectoryTree(temporary, files);

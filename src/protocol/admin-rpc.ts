@@ -127,6 +127,8 @@ export interface DenyContext {
   readonly users: string;
   /** The node's `http.certificateUser`. */
   readonly certificateUser: UserField | undefined;
+  /** Whether `http.clientCa` may have a CA that is not built in. Absent in 1.6. */
+  readonly trustsOtherCa?: boolean;
 }
 
 /** The committed deny list, and the members that may not enforce it. */

@@ -16,6 +16,7 @@ import {
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import type { CodedError } from '#base/errors.ts';
 import { systemFiles } from '#base/io/file-system.ts';
 import { cryptoRandom } from '#base/io/random.ts';
 import { createDirectoryAtomically, createTextWriter } from '#cli/atomic-directory.ts';
@@ -83,6 +84,21 @@ test('a failure removes the temporary directory and reports its cause', (t) => {
       throw new Error('the passphrase is too short');
     });
   assert.throws(failing, /the passphrase is too short/);
+  assert.deepEqual(readdirSync(parent), []);
+});
+
+test('a file system that keeps no modes is named before any key is written', (t) => {
+  const parent = createParent(t);
+  // As drive C under WSL, it ignores the mode that it is given.
+  const createDirectory = (path: string) => systemFiles.createDirectory(path, 0o777);
+  const files = { ...systemFiles, createDirectory };
+  assert.throws(
+    () => createDirectoryAtomically(join(parent, 'n1'), { ...effects, files }, () => assert.fail()),
+    ({ message, details }: CodedError) =>
+      /the file system of \S+\/n1 does not keep file modes.* --data DIR/.test(
+        message + details.hint,
+      ),
+  );
   assert.deepEqual(readdirSync(parent), []);
 });
 

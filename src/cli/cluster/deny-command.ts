@@ -79,10 +79,19 @@ const repeatable =
     parse(text),
   ];
 
+/** Whether the node accepts certificates that name no user, and so escape a user's entry. */
+const acceptsUnnamed = ({ trustsOtherCa, certificateUser }: Context): boolean =>
+  trustsOtherCa === true && certificateUser === undefined;
+
 /** A name that no user has may be that of a removed user, so it is accepted. */
-const userSubject = (name: string, { users }: Context): Subject => {
-  const user = users.find(({ username }) => username === name);
-  const notes = user === undefined ? [] : describeOtherCredentials(user, 'certificates');
+const userSubject = (name: string, context: Context): Subject => {
+  const user = context.users.find(({ username }) => username === name);
+  const notes = user === undefined ? [] : [...describeOtherCredentials(user, 'certificates')];
+  if (acceptsUnnamed(context)) {
+    notes.unshift(
+      `warning: a certificate from your own CA is NOT denied, and still passes: without http.certificateUser it names no user, unless it has a Stockade URI. Deny each one of ${name}: stockade deny --certificate FILE, or --serial HEX`,
+    );
+  }
   return { target: named(userDenialName(name)), notes };
 };
 
@@ -157,11 +166,16 @@ const parseReason = (reason: string): string => {
 const describeTarget = ({ name, serial }: DenyTarget): string =>
   name === '' ? `certificate ${serial}` : name;
 
-const formatOutcome = (target: DenyTarget, denied: readonly DeniedRecord[]): string => {
+const formatOutcome = (
+  target: DenyTarget,
+  denied: readonly DeniedRecord[],
+  context: Context,
+): string => {
+  const which = acceptsUnnamed(context) ? 'only the certificates that name' : 'the certificates of';
   const entry = denied.find((denial) => isUserDenial(denial) && denial.name === target.name);
   return entry === undefined
     ? `${describeTarget(target)} is denied: its connections are closed and refused until \`stockade deny --lift\``
-    : `the certificates of ${target.name} from before ${formatCutoff(entry)} are denied: their connections are closed and refused`;
+    : `${which} ${target.name} from before ${formatCutoff(entry)} are denied: their connections are closed and refused`;
 };
 
 const formatDenial = (denial: DeniedRecord): string =>
@@ -204,7 +218,7 @@ const denySubjects = async (
   const denied = await node.deny({ deny: targets, lift: [], reason });
   // A denied node is disconnected, and so can confirm nothing.
   const inForce = targets.every(isNode) ? { denied, unconfirmed: [] } : await node.confirmDenials();
-  printLines(targets.map((target) => formatOutcome(target, denied)));
+  printLines(targets.map((target) => formatOutcome(target, denied, context)));
   printNotes([
     ...subjects.flatMap(({ notes }) => notes),
     ...describeLimits(targets, context.denied, inForce),

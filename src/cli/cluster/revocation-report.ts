@@ -75,6 +75,19 @@ export const describeUnrevoked = (users: readonly string[], cause: string): read
         `warning: client certificates of ${formatNames(users)} are not revoked, because ${cause}. They would log in as a new user of the same name. To prevent that: stockade deny --user NAME`,
       ];
 
+/** For users that a change has added, but whose names are on the deny list. */
+export const describeDeniedNames = (
+  added: readonly string[],
+  denied: readonly DeniedRecord[],
+): readonly string[] => {
+  const deniedNames = new Set(denied.map(({ name }) => name));
+  const users = added.filter((user) => deniedNames.has(userDenialName(user)));
+  if (users.length === 0) return [];
+  return [
+    `warning: earlier client certificates of ${formatNames(users)} stay denied, as after any removal or denial. New ones work. If the old ones were not stolen: stockade deny --lift --user ${users.length === 1 ? users[0] : 'NAME'}`,
+  ];
+};
+
 /** What became of the certificates of replicated users that a change has removed. */
 export const describeRemoval = (
   removal: NonNullable<UsersChanged['removal']>,

@@ -6,7 +6,12 @@ import { systemFiles } from '#base/io/file-system.ts';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
 import { denyKeys } from '#cli/cluster/deny-keys.ts';
 import { nodeDirectory } from '#cli/cluster/node-directory.ts';
-import { describeRemoval, describeUnrevoked, printNotes } from '#cli/cluster/revocation-report.ts';
+import {
+  describeDeniedNames,
+  describeRemoval,
+  describeUnrevoked,
+  printNotes,
+} from '#cli/cluster/revocation-report.ts';
 import { findTarget, type TargetOptions } from '#cli/target.ts';
 import { replicatedUsersMarker, type UsersChange } from '#protocol/admin-rpc.ts';
 import { userDenialName } from '#protocol/member.ts';
@@ -77,7 +82,7 @@ interface RunningNode {
 const storeOfNode = async (running: RunningNode, path: string): Promise<UserStore> => {
   const { directory } = running;
   const text = await withLocalNode(directory, (node) => node.getUsers());
-  const store = text === undefined ? fileStore(path) : clusterStore(running, text);
+  const store = text === undefined ? fileStore(path, running) : clusterStore(running, text);
   return { ...store, node: directory };
 };
 
@@ -90,12 +95,24 @@ const dataDirectoriesBeside = (path: string): readonly string[] => {
   return findTarget({ data: root }).nodes.map((node) => nodeDirectory(node).data);
 };
 
-const fileStore = (path: string): UserStore => {
+/** Call it after a change, with the texts of the auth file. */
+const noteDeniedNames = async ({ directory }: RunningNode, before: string, after: string) => {
+  const added = removedUsers(after, before);
+  if (added.length === 0) return;
+  // The change is made, so a node that has just stopped must not fail the command.
+  const context = await withLocalNode(directory, (node) => node.denyContext()).catch(
+    () => undefined,
+  );
+  printNotes(describeDeniedNames(added, context?.denied ?? []));
+};
+
+const fileStore = (path: string, running?: RunningNode): UserStore => {
   const edit = async (change: (users: Users) => Users): Promise<void> => {
     const before = JSON.stringify(readUsers(path));
     editUsers(path, change);
-    const removed = removedUsers(before, JSON.stringify(readUsers(path)));
-    printNotes(describeUnrevoked(removed, 'only a file was changed'));
+    const after = JSON.stringify(readUsers(path));
+    printNotes(describeUnrevoked(removedUsers(before, after), 'only a file was changed'));
+    if (running !== undefined) await noteDeniedNames(running, before, after);
   };
   return {
     name: path,
@@ -115,7 +132,7 @@ const clusterStore = (running: RunningNode, text: string): UserStore => ({
     for (let attempt = 1; ; attempt++) {
       const after = formatUsers(change(parseUsers(before)).map(withHashedPassword));
       try {
-        return await commit(running, { text: after, basedOn: usersDigest(before) });
+        return await commit(running, before, { text: after, basedOn: usersDigest(before) });
       } catch (error) {
         const isConflict = error instanceof CodedError && error.code === 'users_changed';
         if (!isConflict || attempt === attemptsMax) throw error;
@@ -123,7 +140,7 @@ const clusterStore = (running: RunningNode, text: string): UserStore => ({
       before = (await withLocalNode(running.directory, (node) => node.getUsers())) ?? before;
     }
   },
-  replace: (users) => commit(running, { text: formatUsers(users.map(withHashedPassword)) }),
+  replace: (users) => commit(running, text, { text: formatUsers(users.map(withHashedPassword)) }),
 });
 
 /** Plaintext passwords (`compat.plaintextPasswords`) never enter the Raft log. */
@@ -133,9 +150,11 @@ const withHashedPassword = (user: UserEntry): UserEntry => {
   return { ...user, password: hashPassword(password) };
 };
 
-const commit = async ({ directory, target }: RunningNode, change: UsersChange): Promise<void> => {
+const commit = async (running: RunningNode, before: string, change: UsersChange): Promise<void> => {
+  const { directory, target } = running;
   const { removal, ...changed } = await withLocalNode(directory, (node) => node.setUsers(change));
   if (removal !== undefined) printNotes(describeRemoval(removal));
+  await noteDeniedNames(running, before, change.text);
   const denials = (removal?.removed ?? []).map((user) => ({
     name: userDenialName(user),
     serial: '',

@@ -146,6 +146,19 @@ def test_requests_have_the_text_once_and_fit_the_limits(db, bodies, padding, val
     assert db.execute("SELECT count(*), max(v) FROM t").fetchone() == (count, count - 1)
 
 
+@pytest.mark.parametrize("isolation_level", ["", None])
+@pytest.mark.parametrize("padding", [0, 900_000], ids=["body", "SQL"])
+def test_a_request_beyond_the_limit_of_the_node_is_split(db, monkeypatch, isolation_level, padding):
+    # This is like a node whose limit is lower than the default.
+    monkeypatch.setattr(batches, "_BYTES_MAX", 10**8)
+    sql = f"INSERT INTO t (v) VALUES (nullif(?1, ?1)) /* {' ' * padding} */"
+    db.isolation_level = isolation_level
+    with db:
+        db.execute("INSERT INTO t (v) VALUES (NULL)")
+        assert db.executemany(sql, [["x" * (900_000 - padding)]] * 10).rowcount == 10
+    assert db.execute("SELECT count(*) FROM t").fetchone() == (11,)
+
+
 def test_rows_whose_response_is_lost_outside_a_transaction_are_applied_once(db, connect, relay):
     relay.faults.append("cut")
     other = connect(urls=relay.url, isolation_level=None)

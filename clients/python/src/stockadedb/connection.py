@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import sqlite3
 import threading
 import weakref
@@ -16,6 +15,7 @@ from .credentials import Credentials, Path
 from .cursor import LEGACY_TRANSACTION_CONTROL, Cursor
 from .errors import RetryableError, partly_applied
 from .functions import Kind, Registrations
+from .process import process_identity
 from .session import Session
 from .statement import Parameters, statement_from
 
@@ -124,7 +124,7 @@ class Connection:
         self.autocommit = autocommit
         # A transaction that is forgotten would keep other writes waiting. No request can be made
         # while the interpreter exits.
-        weakref.finalize(self, _close_in, os.getpid(), self._session).atexit = False
+        weakref.finalize(self, _close_in, process_identity(), self._session).atexit = False
 
     if not TYPE_CHECKING:
 
@@ -307,7 +307,7 @@ class Connection:
                 raise
 
 
-def _close_in(process: int, session: Session) -> None:
+def _close_in(process: object, session: Session) -> None:
     """A forked process must not end the transaction of its parent."""
-    if process == os.getpid():
+    if process == process_identity():
         session.close()

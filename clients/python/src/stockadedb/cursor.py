@@ -9,7 +9,6 @@ import string
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
-from .batches import batches_of
 from .converters import Converter, column_converter, column_name, convert_row
 from .errors import RetryableError, partly_applied
 from .session import Session, is_control
@@ -49,7 +48,7 @@ class Cursor:
         self._rowcount = -1
         self._lastrowid: int | None = None
         #: None once the cursor is closed.
-        self._rows: Iterator[list[Any]] | None = iter(())
+        self._rows: Iterator[tuple[Any, ...]] | None = iter(())
 
     @property
     def connection(self) -> Connection:
@@ -79,7 +78,7 @@ class Cursor:
                     [result] = session.run([(statement, statement.bind(parameters))])
                 self._describe(result["cols"])
                 self._rowcount = result["affected_row_count"] if statement.changes_rows else -1
-                self._rows = iter(result["rows"])
+                self._rows = iter(_as_tuples(result["rows"]))
             self._lastrowid = session.last_rowid
         return self
 
@@ -89,11 +88,8 @@ class Cursor:
             statement = Statement(sql)
             if not statement.changes_rows and statement.verb != "WITH":
                 raise sqlite3.ProgrammingError("executemany() can only execute DML statements.")
-            count = 0
             with self._implicit_transaction(session, statement), _several_requests(session):
-                steps = ((statement, statement.bind(one)) for one in parameters)
-                for batch in batches_of(steps, session.in_transaction):
-                    count += sum(result["affected_row_count"] for result in session.run(batch))
+                count = session.run_all((statement, statement.bind(one)) for one in parameters)
             self._rowcount = count if statement.changes_rows else -1
         return self
 
@@ -113,9 +109,7 @@ class Cursor:
                     for statement in group:
                         session.control(statement)
                 else:
-                    steps = ((one, {"sql": one.text}) for one in group)
-                    for batch in batches_of(steps, session.in_transaction):
-                        session.run(batch)
+                    session.run_all((one, {"sql": one.text}) for one in group)
         return self
 
     def fetchone(self) -> Any:
@@ -127,14 +121,14 @@ class Cursor:
     def fetchall(self) -> list[Any]:
         if self.row_factory is None and not self._converts:
             # This saves several calls for each row of a large result.
-            return list(map(tuple, self._open_rows()))
+            return list(self._open_rows())
         return list(self)
 
     def __iter__(self) -> Cursor:
         return self
 
     def __next__(self) -> Any:
-        row = tuple(next(self._open_rows()))
+        row = next(self._open_rows())
         if self._converts:
             row = convert_row(row, self._converters, self._connection.text_factory)
         # `sqlite3.Row` accepts only its own cursors.
@@ -161,7 +155,7 @@ class Cursor:
         if detect_types:
             self._converters = [column_converter(column, detect_types) for column in columns]
 
-    def _open_rows(self) -> Iterator[list[Any]]:
+    def _open_rows(self) -> Iterator[tuple[Any, ...]]:
         self.connection._open_session()
         if self._rows is None:
             raise sqlite3.ProgrammingError("Cannot operate on a closed cursor.")
@@ -190,6 +184,13 @@ class Cursor:
             ):
                 session.rollback()
             raise
+
+
+def _as_tuples(rows: list[Any]) -> list[tuple[Any, ...]]:
+    """Converts in place. A second object for each row would keep the garbage collector busy."""
+    for at, row in enumerate(rows):
+        rows[at] = tuple(row)
+    return rows
 
 
 @contextlib.contextmanager

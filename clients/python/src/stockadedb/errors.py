@@ -15,7 +15,12 @@ class ResultLostError(sqlite3.OperationalError):
     """The write was applied, but its result was too long to keep for a repeated request."""
 
 
+class RequestTooLargeError(sqlite3.OperationalError):
+    """No statement of a batch has run, and its transaction goes on. A smaller one may succeed."""
+
+
 _CLASSES: dict[str, type[sqlite3.Error]] = {
+    "BODY_TOO_LARGE": RequestTooLargeError,
     "OUTCOME_UNKNOWN": OutcomeUnknownError,
     "RESULT_LOST": ResultLostError,
     "SQLITE_AUTH": sqlite3.DatabaseError,

@@ -7,13 +7,15 @@ sent with each request, so that it survives a failover.
 import contextlib
 import re
 import sqlite3
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
-from .batches import Step, chain, chain_response
+from .batches import Step, batches_of, chain, chain_response
 from .cluster import Cluster, Purpose
 from .errors import (
     OutcomeUnknownError,
+    RequestTooLargeError,
     ResultLostError,
     ends_transaction,
     error_from,
@@ -179,6 +181,20 @@ class Session:
             # The error has skipped the later statements, which an earlier attempt may have run.
             raise (error if len(bound) == 1 else outcome_unknown(error)) from None
 
+    def run_all(self, steps: Iterable[Step]) -> int:
+        """As `run`, in as many requests as they need. Returns how many rows they have changed."""
+        return sum(map(self._run_or_split, batches_of(steps, self.in_transaction)))
+
+    def _run_or_split(self, batch: list[Step]) -> int:
+        """An operator may have lowered the server's limits on a request."""
+        try:
+            return sum(result["affected_row_count"] for result in self.run(batch))
+        except RequestTooLargeError:
+            if len(batch) == 1:
+                raise
+        middle = len(batch) // 2
+        return self._run_or_split(batch[:middle]) + self._run_or_split(batch[middle:])
+
     def can_prepare(self, statement: Statement) -> bool:
         """Whether a statement is valid for the schema that the transaction sees."""
         if self._transaction is None or self._transaction.failure or not self._transaction.baton:
@@ -230,6 +246,10 @@ class Session:
             if purpose == "commit":
                 _raise_error(response["results"][0].get("error"))
         except sqlite3.Error as error:
+            if purpose == "step" and isinstance(error, RequestTooLargeError):
+                # The node has not read the baton. If an earlier attempt has, the next step fails.
+                transaction.failure = None
+                raise
             is_precise = isinstance(error, OutcomeUnknownError) or ends_transaction(error)
             transaction.failure = error if is_precise else transaction_closed(error)
             raise
@@ -247,6 +267,9 @@ class Session:
     def _results_of(self, response: Json) -> list[Json]:
         batch = _batch_of(response)
         for result, error in zip(batch["step_results"], batch["step_errors"], strict=True):
+            if error is not None and error["code"] == "BODY_TOO_LARGE":
+                # The steps before this one have run, so the batch must not be split and sent again.
+                raise error_from("SQLITE_TOOBIG", error["message"])
             _raise_error(error)
             self.last_rowid = int(result["last_insert_rowid"] or self.last_rowid)
         return list(batch["step_results"])
@@ -298,7 +321,8 @@ class Session:
 def _may_have_written(steps: list[Step], response: Json) -> bool:
     """For a batch outside a transaction. A write that fails may keep rows, as with OR FAIL."""
     if "error" in response:
-        return any(statement.may_write for statement, _ in steps)
+        has_run = response["error"]["code"] != "BODY_TOO_LARGE"
+        return has_run and any(statement.may_write for statement, _ in steps)
     batch = _batch_of(response)
     # The pragmas of the connection come first.
     outcomes = zip(

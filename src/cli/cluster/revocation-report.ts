@@ -84,7 +84,7 @@ export const describeDeniedNames = (
   const users = added.filter((user) => deniedNames.has(userDenialName(user)));
   if (users.length === 0) return [];
   return [
-    `warning: earlier client certificates of ${formatNames(users)} stay denied, as after any removal or denial. New ones work. If the old ones were not stolen: stockade deny --lift --user ${users.length === 1 ? users[0] : 'NAME'}`,
+    `note: earlier client certificates of ${formatNames(users)} stay denied, as after any removal or denial. New ones work. If the old ones were not stolen: stockade deny --lift --user ${users.length === 1 ? users[0] : 'NAME'}`,
   ];
 };
 

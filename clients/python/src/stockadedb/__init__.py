@@ -33,7 +33,7 @@ from sqlite3.dbapi2 import (
     register_converter,
 )
 
-from .connection import Connection
+from .connection import Connection, connect
 from .cursor import LEGACY_TRANSACTION_CONTROL, Cursor, Row
 from .errors import OutcomeUnknownError, ResultLostError, RetryableError
 
@@ -44,8 +44,6 @@ threadsafety = 1
 #: Every server that this module works with has at least this version of SQLite.
 sqlite_version_info = (3, 54, 0)
 sqlite_version = "3.54.0"
-
-connect = Connection
 
 __all__ = [
     "LEGACY_TRANSACTION_CONTROL",

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import sqlite3
 import threading
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ParamSpec
 
 from .cluster import Cluster
 from .converters import Converter
@@ -18,6 +19,8 @@ from .functions import Kind, Registrations
 from .process import process_identity
 from .session import Session
 from .statement import Parameters, statement_from
+
+_Arguments = ParamSpec("_Arguments")
 
 
 class Connection:
@@ -42,7 +45,7 @@ class Connection:
         foreign_keys: the first value of `PRAGMA foreign_keys`.
         check_same_thread: if False, other threads may use the connection, one call at a time.
         detect_types: `PARSE_DECLTYPES`, `PARSE_COLNAMES` or both, for `register_converter`.
-        factory: a subclass of `Connection` to create instead.
+        factory: for `connect`, a subclass of `Connection` to create instead.
         cached_statements: ignored.
         uri: ignored.
 
@@ -78,12 +81,6 @@ class Connection:
     ProgrammingError = sqlite3.ProgrammingError
     NotSupportedError = sqlite3.NotSupportedError
 
-    def __new__(cls, *arguments: Any, **options: Any) -> Connection:
-        factory = arguments[5] if len(arguments) > 5 else options.get("factory")
-        if factory is not None and not (isinstance(factory, type) and issubclass(factory, cls)):
-            raise TypeError("factory must be a subclass of stockadedb.Connection")
-        return super().__new__(factory or cls)
-
     def __init__(
         self,
         urls: str | Sequence[str],
@@ -92,7 +89,7 @@ class Connection:
         detect_types: int = 0,
         isolation_level: str | None = "",
         check_same_thread: bool = True,
-        factory: type[Connection] | None = None,
+        factory: Callable[..., Connection] | None = None,
         cached_statements: int = 128,
         uri: bool = False,
         *,
@@ -305,6 +302,21 @@ class Connection:
             except sqlite3.OperationalError as error:
                 self._registrations.explain(error)
                 raise
+
+
+def _with_factory(default: Callable[_Arguments, Connection]) -> Callable[_Arguments, Connection]:
+    """Gives `connect` the signature and the documentation of `Connection`."""
+
+    @functools.wraps(default, assigned=["__doc__"], updated=[])
+    def connect(*arguments: _Arguments.args, **options: _Arguments.kwargs) -> Connection:
+        factory: Any = arguments[5] if len(arguments) > 5 else options.get("factory")
+        connection: Connection = (factory or default)(*arguments, **options)
+        return connection
+
+    return connect
+
+
+connect = _with_factory(Connection)
 
 
 def _close_in(process: object, session: Session) -> None:

@@ -30,6 +30,8 @@ class Registrations:
 
         Raises what a query does. Only the first call of a process sends one.
         """
+        # As in `sqlite3`, a name must be valid Unicode.
+        name.encode()
         if (self._urls, kind) not in _server_names:
             rows = session.read_outside_transaction(f"SELECT lower(name) FROM pragma_{kind}_list")
             _server_names[self._urls, kind] = {known for (known,) in rows}

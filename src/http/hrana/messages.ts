@@ -76,7 +76,7 @@ const sqlSource = { sql: optional(text), sql_id: optional(int32) };
 
 const value = taggedUnion([
   Type.Object({ type: Type.Literal('null') }),
-  Type.Object({ type: Type.Literal('text'), value: text }),
+  Type.Object({ type: Type.Literal('text'), value: Type.String() }),
   // Django's backend sends `real`. JSON has no infinity, so that is a string, as in ProtoJSON.
   Type.Object({
     type: Type.Enum(['float', 'real']),
@@ -303,7 +303,8 @@ const sqlSourceFrom = (
 const valueFrom = (json: Type.Static<typeof value>): Value => {
   if (json.type === 'null') return null;
   if (json.type === 'integer') return BigInt(json.value);
-  if (json.type === 'text') return json.value;
+  // `slice` in JavaScript can cut a character in half. A local database stores U+FFFD for that.
+  if (json.type === 'text') return json.value.toWellFormed();
   if (json.type !== 'blob') return Number(json.value);
   const isMisplaced = typeof json.base64 !== 'string' && (json.value ?? null) !== null;
   const unpadded = (json.base64 ?? '').replace(/={1,2}$/, '');

@@ -677,7 +677,7 @@ test('nothing of a malformed pipeline runs', async (context) => {
     { type: 'integer', value: 1 },
     { type: 'float', value: null },
     { type: 'float', value: 'NaN' },
-    { type: 'text', value: '\ud800' },
+    { type: 'text', value: 1 },
     ...[
       '!!',
       'AAA!',

@@ -201,7 +201,7 @@ test('a request that is followed by close_stream runs as it would before close i
 test('a malformed request ends its stream, and the socket goes on', async (context) => {
   const { db } = await open(context);
   for (const malformed of [
-    execute('SELECT ?', { args: [{ type: 'text', value: '\ud83d' }] }),
+    execute("SELECT '\ud83d'"),
     execute('SELECT 1', { sql_id: 1 }),
     { type: 'unknown' },
   ]) {

@@ -74,17 +74,21 @@ test('vector functions agree with libSQL on a local file', async () => {
   await node(clients, 'vectors.mjs');
 });
 
-test("the guide's application runs, and drizzle-kit rebuilds a table without losing child rows", async () => {
+test("the guide's application runs from a .env file, and drizzle-kit rebuilds a table without losing child rows", async () => {
   const copy = join(cluster.directory, '../example');
   cpSync(example, copy, { recursive: true, filter: (path) => !path.endsWith('node_modules') });
   // Node.js also looks in the node_modules of the directory above.
   symlinkSync(join(example, 'node_modules'), join(copy, '../node_modules'));
   packClient(join(copy, 'node_modules/stockadedb-client'), copy);
+  const variables = ['DATABASE_URLS', 'DATABASE_TOKEN', 'DATABASE_CA'];
+  writeFileSync(join(copy, '.env'), variables.map((name) => `${name}=${env[name]}\n`).join(''));
+  const withOnlyFile = (...args: readonly string[]) =>
+    run(process.execPath, args, { cwd: copy, env: { PATH: env['PATH'] }, timeout });
   const kit = (...args: readonly string[]) =>
-    node(copy, '../node_modules/drizzle-kit/bin.cjs', ...args);
+    withOnlyFile('../node_modules/drizzle-kit/bin.cjs', ...args);
   await kit('migrate');
   assert.match(
-    (await node(copy, 'main.js')).stdout,
+    (await withOnlyFile('main.js')).stdout,
     /^rolled back: SQLITE_CONSTRAINT: CHECK constraint failed: not_overdrawn\nAda: 70\nBob: 30\n$/,
   );
 

@@ -1,7 +1,7 @@
 // Runs published rqlite and libSQL clients unmodified against a follower of a local cluster, and
 // published Python software on our own client. They are installed into a temporary directory, which
 // needs network access. A client is skipped if its toolchain is missing, and fails if its node does
-// not remain a follower.
+// not remain a follower. Our JavaScript client runs with each runtime and tool that it supports.
 //
 //   node tools/clients/run.mjs [FIRST-PORT [CLIENT...]]
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
@@ -12,6 +12,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { findNode, root } from '../launcher/find-node.mjs';
+import { packClient } from '../package/client-package.mjs';
 
 /** @typedef {[program: string, ...parameters: string[]]} Command */
 
@@ -38,6 +39,17 @@ const versions = {
   optuna: '5.1.0',
   pandas: '3.1.2',
   peewee: '4.5.6',
+  // These run stockadedb-client.
+  'node-20': '20.20.2',
+  'node-22': '22.24.0',
+  'node-24': '24.24.0',
+  bun: '1.5.0',
+  deno: '2.9.6',
+  'nock-14': '14.0.17',
+  'nock-15': '15.0.7',
+  jest: '30.5.2',
+  vitest: '5.1.2',
+  esbuild: '0.28.2',
 };
 
 const flask = [
@@ -311,9 +323,42 @@ const checkJavaScript = async () => {
   );
 };
 
+/** Our own client, from its tarball, in an empty project for each runtime and tool. */
+const checkOwnClient = async () => {
+  const tarball = packClient(mkdtempSync(join(directory, 'package-')), directory);
+  const subjects = /** @type {const} */ ([
+    'node-20',
+    'node-22',
+    'node-24',
+    'bun',
+    'deno',
+    'nock-14',
+    'nock-15',
+    'jest',
+    'vitest',
+    'esbuild',
+  ]);
+  for (const name of subjects) {
+    const [tool = ''] = name.split('-');
+    // nock 15 is only an ES module, which Jest cannot load.
+    const nock = tool === 'nock' ? [] : [`nock@${versions['nock-14']}`];
+    const packages = [tarball, '@libsql/client@0.18.0', `${tool}@${versions[name]}`, ...nock];
+    const project = join(directory, name);
+    await checkClient(
+      name,
+      [['npm', 'install', '--prefix', project, '--no-audit', '--no-fund', ...packages]],
+      () => [node, join(here, 'check-own-client.ts'), tool, project, join(directory, 'cluster')],
+    );
+  }
+};
+
 const upExit = once(up, 'exit');
 try {
-  const checks = { python3: checkPython, go: checkGo, npm: checkJavaScript };
+  const checks = {
+    python3: checkPython,
+    go: checkGo,
+    npm: () => checkJavaScript().then(checkOwnClient),
+  };
   for (const [program, check] of Object.entries(checks)) {
     if (isInstalled(program)) await check();
     else outcomes[program] = `skipped: no ${program} here`;

@@ -6,6 +6,12 @@ import { root } from '../launcher/find-node.mjs';
 
 const sources = join(root, 'clients', 'javascript');
 
+/** The compiler's options for each directory in `dist`. Jest loads only CommonJS by default. */
+const formats = {
+  esm: [],
+  cjs: '--module commonjs --moduleResolution bundler --verbatimModuleSyntax false'.split(' '),
+};
+
 /**
  * Compiles the client in `directory`, and packs it. Returns the path of the file in `output`.
  *
@@ -14,8 +20,11 @@ const sources = join(root, 'clients', 'javascript');
  */
 export const packClient = (directory, output) => {
   const tsc = join(root, 'node_modules', '.bin', 'tsc');
-  const dist = join(directory, 'dist');
-  execFileSync(tsc, ['--project', sources, '--outDir', dist], { stdio: ['ignore', 2, 2] });
+  for (const [name, options] of Object.entries(formats)) {
+    const args = ['--project', sources, '--outDir', join(directory, 'dist', name), ...options];
+    execFileSync(tsc, args, { stdio: ['ignore', 2, 2] });
+  }
+  writeFileSync(join(directory, 'dist', 'cjs', 'package.json'), '{ "type": "commonjs" }\n');
   cpSync(join(root, 'LICENSE'), join(directory, 'LICENSE'));
   cpSync(join(sources, 'README.md'), join(directory, 'README.md'));
   const { private: _, ...manifest } = JSON.parse(

@@ -28,6 +28,7 @@ const systemTests = [
 /** Tests that assert on deadlines or on who leads. A node that gets no CPU loses its leadership. */
 const timeSensitiveTests = [
   'clients/javascript/failover',
+  'clients/javascript/writer',
   'clients/python/failover',
   'clients/python/module',
   'clients/python/previous-release',

@@ -5,6 +5,7 @@
 // cluster's own record of that attempt settles the call. No refusal of a later attempt does.
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Credential } from './credentials.ts';
 import type { Endpoint, HttpRequest, Loss, Reply } from './endpoint.ts';
 import {
   type CallError,
@@ -26,6 +27,8 @@ const repeatMsMax = 30_000;
 const [pauseMsMin, pauseMsMax] = [25, 500];
 /** While a response is late, the client asks this often who leads. */
 const lateMs = 1000;
+/** A write does not begin in the last tenth of its time, or at most this long before its end. */
+const lastStartMsMax = 500;
 /** For TCP and TLS together. */
 const connectMsMax = 10_000;
 
@@ -39,6 +42,7 @@ type Doubt = 'none' | 'transaction' | 'data';
 export type Outcome = Results | CallError;
 
 const noTurn: CallError = { code: 'UNREACHABLE', message: 'it waited for other calls or a leader' };
+const noToken: CallError = { code: 'UNREACHABLE', message: 'it waited for the token function' };
 const dropped: CallError = { code: 'TRANSACTION_CLOSED', message: 'the node has dropped it' };
 
 export class Call {
@@ -52,6 +56,8 @@ export class Call {
   #mark: string | undefined;
   #doubt: Doubt = 'none';
   #attemptCount = 0;
+  /** Keys and transactions belong to a user, so nothing that may have begun changes its login. */
+  #owner: Credential | undefined;
 
   /** The deadline is `timeoutMs` from now. */
   constructor(session: Session, pipeline: Pipeline, timeoutMs: number) {
@@ -60,21 +66,37 @@ export class Call {
     this.#timeoutMs = timeoutMs;
     this.#key = session.nextKey();
     this.#needsMark = pipeline.purpose === 'write';
+    if (pipeline.baton !== undefined) this.#owner = session.ownerOf(pipeline.baton);
   }
 
-  /** Ends by the deadline, and never rejects. */
+  /** Ends by the deadline. Rejects only as the token function does, before anything has run. */
   async run(): Promise<Outcome> {
-    const { finder } = this.#session;
+    const { finder, credentials, report } = this.#session;
     let target = await this.#inTime(finder.current());
     let last = noTurn;
     let sinceFailure: Stopwatch | undefined;
     for (let pauseMs = pauseMsMin; target !== undefined; pauseMs *= 2) {
-      const result = await this.#attempt(target);
-      if ('results' in result) return this.#afterResults(result);
+      const owner = this.#owner;
+      const credential = await this.#inTime(
+        owner ? credentials.keep(owner) : credentials.current(),
+      );
+      if (credential === undefined) return this.#afterTimeout(last === noTurn ? noToken : last);
+      if (this.#isTooLateToBegin) break;
+      const result = await this.#attempt(target, credential);
+      if ('results' in result) return this.#afterResults(result, credential);
       if (!result.isTemporary) return this.#afterRefusal(result);
       last = result;
       sinceFailure ??= new Stopwatch();
       finder.noteFailure(target.endpoint);
+      if (this.#remainingMs <= 0) break;
+      report({
+        kind: 'repeat',
+        call: this.#pipeline.purpose,
+        attempt: this.#attemptCount,
+        url: target.endpoint.url.origin,
+        code: result.code,
+        elapsedMs: Math.round(this.#age.elapsedMs),
+      });
       // Chance keeps the clients of a cluster from all returning at the same moment.
       pauseMs = Math.min(pauseMs, pauseMsMax);
       await sleep(Math.max(0, Math.min(pauseMs * (1 - Math.random() / 2), this.#remainingMs)));
@@ -88,42 +110,55 @@ export class Call {
     return this.#timeoutMs - this.#age.elapsedMs;
   }
 
-  /** Undefined once the deadline has passed. */
-  async #inTime(search: Target | Promise<Target>): Promise<Target | undefined> {
-    const target = search instanceof Promise ? await within(this.#remainingMs, search) : search;
-    return this.#remainingMs > 0 ? target : undefined;
+  /** A late response would turn "nothing was changed" into an unknown outcome. */
+  get #isTooLateToBegin(): boolean {
+    const neededMs = Math.min(this.#timeoutMs / 10, lastStartMsMax);
+    return this.#needsMark && this.#doubt === 'none' && this.#remainingMs < neededMs;
   }
 
-  async #attempt({ endpoint, state, reason }: Target): Promise<Results | Failure> {
+  /** Undefined once the deadline has passed. */
+  async #inTime<Value>(pending: Value | Promise<Value>): Promise<Value | undefined> {
+    const value = pending instanceof Promise ? await within(this.#remainingMs, pending) : pending;
+    return this.#remainingMs > 0 ? value : undefined;
+  }
+
+  async #attempt(
+    { endpoint, state, reason }: Target,
+    credential: Credential,
+  ): Promise<Results | Failure> {
     if (state === 'untrusted') return tlsFailed(reason);
-    let result = await this.#send(endpoint);
+    let result = await this.#send(endpoint, credential);
     if (hasStatus(result, 428)) {
       // The reply has brought a mark.
       this.#needsMark = true;
-      result = await this.#send(endpoint);
+      result = await this.#send(endpoint, credential);
     }
     const results = hasStatus(result, 200) ? resultsFrom(result.body) : undefined;
     if (results !== undefined) return results;
     const failure = failureFrom(result, endpoint.url);
-    if (failure.mayHaveRun) this.#doubt = this.#doubtAfterAttempt();
+    if (failure.mayHaveRun) {
+      this.#doubt = this.#doubtAfterAttempt();
+      this.#owner = credential;
+    }
     return failure;
   }
 
-  async #send(endpoint: Endpoint): Promise<Reply | Loss> {
+  async #send(endpoint: Endpoint, { token, tls }: Credential): Promise<Reply | Loss> {
     const isRepeat = this.#doubt !== 'none';
     // A repeat needs a mark from before the attempt that it repeats.
     if (!isRepeat && this.#needsMark) this.#mark = this.#session.recentMark;
     this.#attemptCount += 1;
     const headers: Record<string, string> = {
-      ...this.#session.headers,
+      'content-type': 'application/json',
       'idempotency-key': this.#key,
       'stockade-attempt': String(this.#attemptCount),
       'stockade-timeout-ms': String(Math.max(1, Math.floor(this.#remainingMs))),
     };
+    if (token !== undefined) headers['authorization'] = `Bearer ${token}`;
     if (this.#mark !== undefined) headers['stockade-mark'] = this.#mark;
     if (isRepeat) headers['stockade-repeat'] = '1';
     const { body } = this.#pipeline;
-    const result = await this.#exchange(endpoint, { path: '/v3/repeatable', headers, body });
+    const result = await this.#exchange(endpoint, { path: '/v3/repeatable', tls, headers, body });
     if (result.kind === 'reply') this.#session.noteMark(result);
     return result;
   }
@@ -155,11 +190,15 @@ export class Call {
     }
   }
 
-  /** Without a baton, `@libsql/client` would run the rest of a transaction on a new stream. */
-  #afterResults(results: Results): Outcome {
-    const { purpose } = this.#pipeline;
-    const isDropped = (purpose === 'begin' || purpose === 'step') && !results.baton;
-    if (!isDropped) return results;
+  #afterResults(results: Results, credential: Credential): Outcome {
+    const { purpose, baton } = this.#pipeline;
+    if (baton !== undefined) this.#session.forgetOwner(baton);
+    if (purpose !== 'begin' && purpose !== 'step') return results;
+    if (results.baton) {
+      this.#session.noteOwner(results.baton, credential);
+      return results;
+    }
+    // `@libsql/client` would run the rest of the transaction on a new stream.
     return this.#mark === undefined ? transactionClosed(dropped) : outcomeUnknown(dropped);
   }
 

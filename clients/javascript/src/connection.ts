@@ -1,17 +1,15 @@
-// The package's entry point. It configures `@libsql/client` with a `fetch` function that finds the
-// leader of a Stockade cluster, and repeats a request safely when a node fails.
+// Configures `@libsql/client` with a `fetch` function that finds the leader of a Stockade cluster,
+// and repeats a request safely when a node fails.
 
 import { Call, type Outcome } from './call.ts';
-import { type ConnectionOptions as Options, settingsFrom } from './options.ts';
+import { Credentials } from './credentials.ts';
+import { type ConnectionOptions, settingsFrom } from './options.ts';
 import { pipelineFrom, rolledBack } from './pipeline.ts';
 import { Session } from './session.ts';
 import { Slots } from './slots.ts';
 
 /** If a rollback takes longer, the leader ends the transaction by itself. */
 const rollbackMsMax = 5000;
-
-/** The options of {@link connection}. */
-export type ConnectionOptions = Options;
 
 /** A `Config` of `@libsql/client`. It shows no credential, so it is safe to log. */
 export interface Connection {
@@ -30,6 +28,7 @@ export interface Connection {
  * a LibsqlError. Besides SQLite's codes, it may have:
  *
  * - `TRANSACTION_CLOSED`, `TRANSACTION_TIMEOUT`: nothing of it was committed. Run it again.
+ * - `TRANSACTION_TOO_LARGE`: nothing of it was committed, and it would fail again. Split it.
  * - `SQLITE_BUSY`, `UNREACHABLE`, `TLS_FAILED`: the call has changed nothing.
  * - `RESULT_LOST`: the write was applied, but its result was too long to keep for a repeat.
  * - `OUTCOME_UNKNOWN`: the write may have been committed, or may still be. Send it again only if
@@ -44,8 +43,9 @@ export interface Connection {
 export const connection = (options: ConnectionOptions): Connection => {
   const settings = settingsFrom(options);
   const { urls, timeoutMs, concurrency } = settings;
-  const session = new Session(settings);
-  const slots = new Slots(concurrency);
+  const session = new Session(settings, new Credentials(options));
+  // Writes may wait for a transaction, which must not delay a read.
+  const slots = { read: new Slots(concurrency), write: new Slots(concurrency) };
 
   const send = async (body: string): Promise<Outcome> => {
     const pipeline = pipelineFrom(body);
@@ -58,7 +58,9 @@ export const connection = (options: ConnectionOptions): Connection => {
     const call = new Call(session, pipeline, timeoutMs);
     // A transaction takes no slot, because all of them may be held by writes that wait for it.
     // The wait for a slot needs no timer: the calls ahead of this one have earlier deadlines.
-    return purpose === 'read' || purpose === 'write' ? slots.run(() => call.run()) : call.run();
+    return purpose === 'read' || purpose === 'write'
+      ? slots[purpose].run(() => call.run())
+      : call.run();
   };
 
   const fetch = async (request: Request): Promise<Response> => {

@@ -2,11 +2,14 @@
 //
 // It uses node:https, because `fetch` cannot say whether a failed request was sent, takes a CA only
 // from another package, and needs several times the CPU time. No redirect is ever followed.
+// Bun, Deno and libraries that intercept HTTP imitate that module, so nothing here may wait for an
+// event of a socket, or need a `secureContext`.
 
 import type { ClientRequest, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http';
 import { Agent, request as httpsRequest } from 'node:https';
 import type { Socket } from 'node:net';
-import type { SecureContext, TLSSocket } from 'node:tls';
+import { TLSSocket } from 'node:tls';
+import type { Tls } from './pem.ts';
 import { Stopwatch } from './time.ts';
 
 /** Far below the time after which a NAT, a load balancer or a node forgets a connection. */
@@ -15,10 +18,13 @@ const idleMsMax = 4000;
 const keepAliveMs = 5000;
 /** A node answers a GET of this client with a few lines. */
 const probeBytesMax = 65_536;
+/** Matches an error's code and message, because not every runtime sets `authorizationError`. */
+const tlsFailure = /^(?:EPROTO|ERR_SSL_|ERR_TLS_|\w*CERT)| certificate(?![\w.-])/;
 
 /** A POST if it has a body, and otherwise a GET. */
 export interface HttpRequest {
   readonly path: string;
+  readonly tls: Tls;
   readonly headers?: OutgoingHttpHeaders;
   readonly body?: string;
 }
@@ -45,40 +51,51 @@ export interface Loss {
 /** A node, or a load balancer in front of several. */
 export class Endpoint {
   readonly url: URL;
-  readonly #agent: Agent;
-  readonly #idleTimes = new WeakMap<Socket, Stopwatch>();
+  readonly #pools = new WeakMap<Tls, Pool>();
 
-  /** @param secureContext has the CAs to trust, and the client certificate if there is one */
-  constructor(url: URL, secureContext: SecureContext) {
+  constructor(url: URL) {
     this.url = url;
-    this.#agent = new Agent({
-      secureContext,
-      // Stated, so that NODE_TLS_REJECT_UNAUTHORIZED=0 does not apply.
-      rejectUnauthorized: true,
-      keepAlive: true,
-      keepAliveMsecs: keepAliveMs,
-      // This closes only idle connections. Those do not keep Node.js running.
-      timeout: idleMsMax,
-    });
-    this.#agent.on('free', (socket: Socket) => this.#idleTimes.set(socket, new Stopwatch()));
   }
 
   /** Starts a request. It has no time limit, so the caller must abandon it if it takes too long. */
-  send({ path, headers, body }: HttpRequest): Exchange {
-    this.#closeStaleConnections();
+  send({ path, tls, headers, body }: HttpRequest): Exchange {
+    const agent = this.#pools.get(tls) ?? new Pool();
+    this.#pools.set(tls, agent);
+    agent.closeStaleConnections();
     const method = body === undefined ? 'GET' : 'POST';
-    const outgoing = httpsRequest(this.url, { agent: this.#agent, method, path, headers });
-    return new Exchange(this.url, outgoing, body);
+    // `rejectUnauthorized` is stated, so that NODE_TLS_REJECT_UNAUTHORIZED=0 does not apply.
+    const options = { agent, method, path, headers, rejectUnauthorized: true, ...tls };
+    return new Exchange(this.url, httpsRequest(this.url, options), body);
+  }
+}
+
+/** The connections to one URL that have the same certificates. */
+class Pool extends Agent {
+  readonly #idleTimes = new WeakMap<Socket, Stopwatch>();
+
+  constructor() {
+    // The timeout closes only idle connections. Those do not keep Node.js running.
+    super({ keepAlive: true, keepAliveMsecs: keepAliveMs, timeout: idleMsMax });
+    this.on('free', (socket: Socket) => this.#idleTimes.set(socket, new Stopwatch()));
+  }
+
+  /** The inherited name has all the certificates, and would be built for each request. */
+  override getName(): string {
+    return 'node';
+  }
+
+  override createConnection(...args: Parameters<Agent['createConnection']>) {
+    const socket = super.createConnection(...args) as Socket;
+    // nock 14 stops listening when a request is abandoned, and an error would then end the process.
+    return socket.on('error', () => undefined).setKeepAlive(true, keepAliveMs);
   }
 
   /** The agent's timer does the same, but no timer runs in a frozen process. */
-  #closeStaleConnections(): void {
+  closeStaleConnections(): void {
     // The agent takes the last socket, and skips destroyed ones only at the start of its list.
-    for (const sockets of Object.values(this.#agent.freeSockets)) {
-      for (const socket of sockets ?? []) {
-        if ((this.#idleTimes.get(socket)?.elapsedMs ?? 0) <= idleMsMax) break;
-        socket.destroy();
-      }
+    for (const socket of this.freeSockets[this.getName()] ?? []) {
+      if ((this.#idleTimes.get(socket)?.elapsedMs ?? 0) <= idleMsMax) break;
+      socket.destroy();
     }
   }
 }
@@ -88,17 +105,19 @@ export class Exchange {
   /** Never rejects. */
   readonly result: Promise<Reply | Loss>;
   readonly #outgoing: ClientRequest;
-  #wasSent = false;
+  /** Resolves `result`. */
+  #settle: (result: Reply | Loss) => void = () => undefined;
+  readonly #url: URL;
 
   constructor(url: URL, outgoing: ClientRequest, body: string | undefined) {
+    this.#url = url;
     this.#outgoing = outgoing;
-    // Not even the headers are written before the server has proved its identity.
-    outgoing.once('socket', (socket) => {
-      if (outgoing.reusedSocket) this.#write(body);
-      else socket.setKeepAlive(true, keepAliveMs).once('secureConnect', () => this.#write(body));
-    });
+    // If this is true and the connection breaks, Deno silently sends the request again. A refusal
+    // of that copy would pass for the outcome of a request that may have run.
+    Reflect.set(outgoing, 'reusedSocket', false);
     this.result = new Promise((resolve) => {
-      const lose = (error: Error): void => resolve(this.#lossOf(url, error));
+      this.#settle = resolve;
+      const lose = (error: Error): void => resolve(this.#lossOf(error));
       outgoing.on('error', lose);
       outgoing.once('response', (response) => {
         const { statusCode: status = 0, headers } = response;
@@ -107,7 +126,7 @@ export class Exchange {
         response.on('data', (chunk: Buffer) => {
           bytesLeft -= chunk.length;
           if (bytesLeft >= 0) chunks.push(chunk);
-          else outgoing.destroy(new Error('the response is too long'));
+          else void this.abandon('the response is too long');
         });
         response.on('error', lose);
         response.once('end', () =>
@@ -115,33 +134,33 @@ export class Exchange {
         );
       });
     });
+    outgoing.end(body);
   }
 
-  /** False until a verified connection has been given the request. */
+  /**
+   * False only while the request has a TLS connection whose server has not proved its identity,
+   * since that sends nothing. An imitated socket tells nothing, so its request counts as sent.
+   */
   get wasSent(): boolean {
-    return this.#wasSent;
+    const { socket } = this.#outgoing;
+    return !(socket instanceof TLSSocket) || socket.authorized;
   }
 
   /** Closes the connection. Resolves to a loss for `reason`, unless the result was there first. */
   abandon(reason: string): Promise<Reply | Loss> {
-    this.#outgoing.destroy(new Error(reason));
+    this.#settle(this.#lossOf(new Error(reason)));
+    this.#outgoing.destroy();
     return this.result;
   }
 
-  #write(body: string | undefined): void {
-    if (this.#outgoing.destroyed) return;
-    this.#wasSent = true;
-    this.#outgoing.end(body);
-  }
-
-  #lossOf({ origin }: URL, { code = '', message }: NodeJS.ErrnoException): Loss {
+  #lossOf({ code = '', syscall, message }: NodeJS.ErrnoException): Loss {
     const isUnverified = Boolean((this.#outgoing.socket as TLSSocket | null)?.authorizationError);
     return {
       kind: 'loss',
-      wasSent: this.#wasSent,
-      isTlsFailure: isUnverified || code === 'EPROTO' || code.startsWith('ERR_SSL_'),
+      wasSent: this.wasSent && syscall !== 'connect' && syscall !== 'getaddrinfo',
+      isTlsFailure: isUnverified || tlsFailure.test(`${code} ${message}`),
       // The error for a name with several addresses has only a code.
-      reason: `${origin}: ${message.trim() || code}`,
+      reason: `${this.#url.origin}: ${message.trim() || code}`,
     };
   }
 }

@@ -3,7 +3,9 @@
 //
 // It asks `/readyz`, which needs no login. It asks only for a call, so an idle client is silent.
 
-import type { Endpoint, Loss, Reply } from './endpoint.ts';
+import type { Endpoint, HttpRequest, Loss, Reply } from './endpoint.ts';
+import type { Settings } from './options.ts';
+import type { Tls } from './pem.ts';
 import { Stopwatch, within } from './time.ts';
 
 /** A node that needs longer to say whether it is ready counts as silent. */
@@ -31,12 +33,17 @@ export const isReady = ({ state }: Target): boolean => state === 'leader' || sta
 export class LeaderFinder {
   /** Of two endpoints in the same state, the earlier one is chosen. */
   #endpoints: readonly Endpoint[];
-  #last: { readonly target: Target; readonly age: Stopwatch } | undefined;
+  #last: { readonly target: Target; readonly tls: Tls; readonly age: Stopwatch } | undefined;
   #search: Promise<Target> | undefined;
+  #leader: Endpoint | undefined;
+  readonly #currentTls: () => Tls;
+  readonly #report: Settings['report'];
 
   /** @param endpoints at least one */
-  constructor(endpoints: readonly Endpoint[]) {
+  constructor(endpoints: readonly Endpoint[], currentTls: () => Tls, report: Settings['report']) {
     this.#endpoints = endpoints;
+    this.#currentTls = currentTls;
+    this.#report = report;
   }
 
   /** The target for a new call. It waits for a search only if no ready node is known. */
@@ -49,8 +56,10 @@ export class LeaderFinder {
   /** The result of the search in progress, of one that ended within `ageMsMax`, or of a new one. */
   find(ageMsMax: number): Target | Promise<Target> {
     const last = this.#last;
-    if (this.#search === undefined && last !== undefined && last.age.elapsedMs < ageMsMax)
-      return last.target;
+    if (this.#search === undefined && last !== undefined && last.age.elapsedMs < ageMsMax) {
+      // A new CA file may trust what the last search did not.
+      if (last.target.state !== 'untrusted' || last.tls === this.#currentTls()) return last.target;
+    }
     this.#search ??= this.#runSearch();
     return this.#search;
   }
@@ -61,12 +70,20 @@ export class LeaderFinder {
   }
 
   async #runSearch(): Promise<Target> {
-    const target = await bestOf(this.#endpoints.map(probe));
+    const tls = this.#currentTls();
+    const target = await bestOf(this.#endpoints.map((endpoint) => probe(endpoint, tls)));
+    if (target.state === 'leader') this.#noteLeader(target.endpoint);
     // Staying with a follower matters, because a change of target abandons the late requests.
     this.#endpoints = [...new Set([target.endpoint, ...this.#endpoints])];
-    this.#last = { target, age: new Stopwatch() };
+    this.#last = { target, tls, age: new Stopwatch() };
     this.#search = undefined;
     return target;
+  }
+
+  #noteLeader(leader: Endpoint): void {
+    if ((this.#leader ?? leader) !== leader)
+      this.#report({ kind: 'leader', url: leader.url.origin });
+    this.#leader = leader;
   }
 }
 
@@ -81,12 +98,12 @@ const bestOf = (probes: readonly Promise<Target>[]): Promise<Target> => {
 const betterOf = (first: Target, second: Target): Target =>
   states.indexOf(second.state) < states.indexOf(first.state) ? second : first;
 
-const probe = async (endpoint: Endpoint): Promise<Target> => {
+const probe = async (endpoint: Endpoint, tls: Tls): Promise<Target> => {
   for (const [path, state] of [
     ['/readyz?leader', 'leader'],
     ['/readyz', 'follower'],
   ] as const) {
-    const result = await ask(endpoint, path);
+    const result = await ask(endpoint, { path, tls });
     if (result === undefined) return { endpoint, state: 'silent' };
     if (result.kind === 'loss')
       return { endpoint, state: result.isTlsFailure ? 'untrusted' : 'down', reason: result.reason };
@@ -96,8 +113,8 @@ const probe = async (endpoint: Endpoint): Promise<Target> => {
 };
 
 /** Undefined if the response is late. */
-const ask = async (endpoint: Endpoint, path: string): Promise<Reply | Loss | undefined> => {
-  const exchange = endpoint.send({ path });
+const ask = async (endpoint: Endpoint, request: HttpRequest): Promise<Reply | Loss | undefined> => {
+  const exchange = endpoint.send(request);
   const result = await within(probeMsMax, exchange.result);
   if (result === undefined) void exchange.abandon('no response');
   return result;

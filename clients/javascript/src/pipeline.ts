@@ -2,7 +2,7 @@
 // a list of steps, and a *baton* if it continues the transaction of an earlier one.
 
 /**
- * - `read`: one SELECT
+ * - `read`: a query, or a batch of queries. If it writes after all, the cluster asks for a mark.
  * - `write`: any other statement, batch or script outside a transaction. It may only read.
  * - `begin`, `step`, `commit`, `rollback`: the parts of a transaction
  * - `close`: gives up a transaction. No caller waits for it.
@@ -23,9 +23,15 @@ export interface Results {
   readonly baton: string | null;
 }
 
-interface StreamRequest {
+interface Statement {
+  readonly sql?: string;
+}
+
+/** `sql` is that of a script or a stored text. */
+interface StreamRequest extends Statement {
   readonly type: string;
-  readonly stmt?: { readonly sql?: string };
+  readonly stmt?: Statement;
+  readonly batch?: { readonly steps: readonly { readonly stmt: Statement }[] };
 }
 
 /** @param body that of a request for `/v2/pipeline` */
@@ -39,9 +45,25 @@ export const pipelineFrom = (body: string): Pipeline => {
 const purposeOf = (requests: readonly StreamRequest[], hasBaton: boolean): Purpose => {
   if (requests.at(-1)?.type !== 'close') return hasBaton ? 'step' : 'begin';
   if (requests.length === 1) return 'close';
-  const onlySql = requests.length === 2 ? (requests[0]?.stmt?.sql ?? '') : '';
-  if (hasBaton) return onlySql === 'ROLLBACK' ? 'rollback' : 'commit';
-  return /^\s*SELECT\b/i.test(onlySql) ? 'read' : 'write';
+  if (!hasBaton) return requests.every(onlyReads) ? 'read' : 'write';
+  return requests.length === 2 && requests[0]?.stmt?.sql === 'ROLLBACK' ? 'rollback' : 'commit';
+};
+
+const onlyReads = ({ type, sql, stmt = { sql: sql ?? '' }, batch }: StreamRequest): boolean => {
+  if (batch !== undefined) return batch.steps.every((step) => isRead(step.stmt));
+  return type === 'close' || (type !== 'sequence' && isRead(stmt));
+};
+
+/** What `@libsql/client` puts around a batch, unless that is to take the writer. */
+const framing = /^(?:BEGIN (?:DEFERRED|TRANSACTION READONLY)|COMMIT|ROLLBACK)$/;
+const firstWord = /^(?:\s|--.*\n|\/\*(?:[^*]|\*(?!\/))*\*\/)*(\w+)/;
+
+/** A statement without `sql` names a stored text, which is examined where it is stored. */
+const isRead = ({ sql }: Statement): boolean => {
+  if (sql === undefined || framing.test(sql)) return true;
+  const verb = firstWord.exec(sql.slice(0, 1000))?.[1]?.toUpperCase();
+  if (verb === 'WITH') return !/\b(?:INSERT|UPDATE|DELETE|INTO)\b/i.test(sql);
+  return verb === 'SELECT' || verb === 'VALUES' || verb === 'EXPLAIN';
 };
 
 /** Undefined if the body is cut off, or is not from a node. */

@@ -2,6 +2,7 @@
 // repeat safe. docs/reference/libsql.md describes keys and marks.
 
 import { randomBytes } from 'node:crypto';
+import type { Credential, Credentials } from './credentials.ts';
 import { Endpoint, type Reply } from './endpoint.ts';
 import { LeaderFinder } from './leader-finder.ts';
 import type { Settings } from './options.ts';
@@ -9,19 +10,24 @@ import { Stopwatch } from './time.ts';
 
 /** A repeat needs the cluster to remember all writes since its mark, so a mark must be recent. */
 const markAgeMsMax = 10_000;
+/** An application may never end a transaction. A cluster keeps far fewer of them open. */
+const transactionsMax = 10_000;
 
 export class Session {
   readonly finder: LeaderFinder;
-  /** The headers of every pipeline. */
-  readonly headers: Readonly<Record<string, string>>;
-  readonly #keyPrefix = randomBytes(6).toString('base64url');
+  readonly credentials: Credentials;
+  readonly report: Settings['report'];
+  readonly #keyPrefix = randomText(6);
   #keyCount = 0;
   #mark: { readonly text: string; readonly age: Stopwatch } | undefined;
+  /** By the last baton of each open transaction, the oldest first. */
+  readonly #owners = new Map<string, Credential>();
 
-  constructor({ urls, secureContext, token }: Settings) {
-    this.finder = new LeaderFinder(urls.map((url) => new Endpoint(url, secureContext)));
-    const login = token === undefined ? {} : { authorization: `Bearer ${token}` };
-    this.headers = { 'content-type': 'application/json', ...login };
+  constructor({ urls, report }: Settings, credentials: Credentials) {
+    const endpoints = urls.map((url) => new Endpoint(url));
+    this.finder = new LeaderFinder(endpoints, () => credentials.currentTls(), report);
+    this.credentials = credentials;
+    this.report = report;
   }
 
   /**
@@ -30,8 +36,7 @@ export class Session {
    */
   nextKey(): string {
     this.#keyCount += 1;
-    const count = this.#keyCount.toString(36).padStart(8, '0');
-    return `${this.#keyPrefix}.${count}.${randomBytes(12).toString('base64url')}`;
+    return `${this.#keyPrefix}.${this.#keyCount.toString(36).padStart(8, '0')}.${randomText(12)}`;
   }
 
   /** A place in the cluster's log that precedes whatever is sent from now on, if one is known. */
@@ -45,4 +50,22 @@ export class Session {
     const text = headers['stockade-mark'];
     if (typeof text === 'string') this.#mark = { text, age: new Stopwatch() };
   }
+
+  /** The credential that has begun a transaction. Only its user can continue or look it up. */
+  ownerOf(baton: string): Credential | undefined {
+    return this.#owners.get(baton);
+  }
+
+  noteOwner(baton: string, owner: Credential): void {
+    this.#owners.set(baton, owner);
+    if (this.#owners.size <= transactionsMax) return;
+    const [oldest = ''] = this.#owners.keys();
+    this.forgetOwner(oldest);
+  }
+
+  forgetOwner(baton: string): void {
+    this.#owners.delete(baton);
+  }
 }
+
+const randomText = (bytes: number): string => randomBytes(bytes).toString('base64url');

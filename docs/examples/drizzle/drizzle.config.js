@@ -1,8 +1,11 @@
-const { DATABASE_URL, DATABASE_TOKEN } = process.env;
+import { config } from './database.js';
+
+// drizzle-kit has no option for a CA, but sends its requests with the global `fetch`.
+globalThis.fetch = config.fetch;
 
 export default {
   dialect: 'turso',
   schema: './schema.js',
   out: './migrations',
-  dbCredentials: { url: DATABASE_URL, authToken: DATABASE_TOKEN },
+  dbCredentials: { url: config.url },
 };

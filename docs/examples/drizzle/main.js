@@ -1,23 +1,14 @@
-// Opens two accounts and moves money between them in a transaction. See ../../guides/orms.md.
+// Opens two accounts and moves money between them in a transaction. See ../../guides/javascript.md.
 import { eq, sql } from 'drizzle-orm';
-import { drizzle } from 'drizzle-orm/libsql';
-import { connection } from 'stockadedb-client';
+import { drizzle } from 'drizzle-orm/libsql/web';
+import { retrying } from 'stockadedb-client';
+import { config } from './database.js';
 import { accounts, transfers } from './schema.js';
 
-const { DATABASE_URLS: urls, DATABASE_TOKEN: token, DATABASE_CA: ca } = process.env;
-const db = drizzle({ connection: connection({ urls, token, ca }) });
+const db = drizzle({ connection: config });
 
 // A transaction that is open when the leader fails has committed nothing, so run it again.
-const transaction = async (work) => {
-  for (let attempt = 1; ; attempt++) {
-    try {
-      return await db.transaction(work);
-    } catch (error) {
-      const code = error.code ?? error.cause?.code;
-      if (!/^TRANSACTION_(CLOSED|TIMEOUT)$/.test(code) || attempt === 3) throw error;
-    }
-  }
-};
+const transaction = (work) => retrying(() => db.transaction(work));
 
 const transfer = (sender, receiver, amount) =>
   transaction(async (tx) => {

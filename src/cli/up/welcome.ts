@@ -42,15 +42,15 @@ export const welcomeText = (layout: UpLayout, kind: ClusterKind): string => {
     `Insert a row:\n\n${curl(first.httpAddress, '/db/execute', body('[["INSERT INTO greeting (text) VALUES (?)", "hello"]]'))}\n` +
     `Read it ${count === 1 ? 'back' : 'from another node'}:\n\n${curl(second.httpAddress, "/db/query -G --data-urlencode 'q=SELECT * FROM greeting'", '')}\n` +
     'Connect with @libsql/client, Drizzle, Kysely or Prisma. To install stockadedb-client,\n' +
-    'which carries an application through the loss of a node, see docs/guides/orms.md.\n\n' +
+    'which carries an application through the loss of a node, see docs/guides/javascript.md.\n\n' +
     `  export DATABASE_URLS=${quotePath(nodeUrlsOf(layout))}\n` +
     `  export DATABASE_TOKEN="$(cat ${quotePath(layout.applicationToken)})"\n` +
     `  export DATABASE_CA=${quotePath(layout.httpsCa)}\n\n` +
-    "  import { createClient } from '@libsql/client';\n" +
+    "  import { createClient } from '@libsql/client/web';\n" +
     "  import { connection } from 'stockadedb-client';\n" +
     '  const { DATABASE_URLS: urls, DATABASE_TOKEN: token, DATABASE_CA: ca } = process.env;\n' +
     '  const db = createClient(connection({ urls, token, ca }));\n\n' +
-    'drizzle-kit, and @libsql/client alone, need these too. The second does not work from .env:\n\n' +
+    'Without stockadedb-client, set these too. The second does not work from .env:\n\n' +
     `  export DATABASE_URL=${layout.url}\n` +
     '  export NODE_EXTRA_CA_CERTS="$DATABASE_CA"\n\n' +
     (kind === 'temporary'

@@ -10,6 +10,9 @@ import { promisify } from 'node:util';
 import { Cluster } from '#test/harness/cluster.ts';
 import { freePortBase } from '#test/harness/ports.ts';
 import { eventually, timeoutMs } from '#test/harness/wait.ts';
+import { Credentials } from '../../../clients/javascript/src/credentials.ts';
+import { settingsFrom } from '../../../clients/javascript/src/options.ts';
+import { Session } from '../../../clients/javascript/src/session.ts';
 import { Relay } from './relay.ts';
 import { connect, optionsOf } from './support.ts';
 
@@ -62,6 +65,30 @@ test('a token, a client certificate, or both log in, from files or from PEM', as
   for (const login of [{ token, ca }, { ca, cert, key }, pem, { ...pem, token }])
     await connect({ urls, ...login }).execute(insert('login'));
   assert.equal((await stored('login')).length, 4);
+});
+
+test('PEM text works whatever a variable has done to its line breaks', async () => {
+  const { certificate, key } = cluster.file.admin;
+  const mangle = (path: string, newline: string): string =>
+    `"${readFileSync(path, 'utf8').replaceAll('\n', newline)}"`;
+  for (const newline of ['\\n', '\\r\\n', '\\\\n', ' ', '', '\r\n', '\n    ']) {
+    const pem = { ca: mangle(options.ca, newline), cert: mangle(certificate, newline) };
+    await connect({ urls: options.urls, ...pem, key: mangle(key, newline) }).execute('SELECT 1');
+  }
+});
+
+test('a token function that fails, or is late, sends nothing', async () => {
+  using relay = await Relay.start(cluster);
+  const failure = new Error('the vault is sealed');
+  for (const [token, expected, ms] of [
+    [() => Promise.reject(failure), failure, timeoutMs],
+    [() => '', { code: 'OPTION_INVALID' }, timeoutMs],
+    [() => new Promise<string>(() => undefined), { code: 'UNREACHABLE' }, 200],
+  ] as const) {
+    const db = connect({ ...options, urls: relay.url, token, timeoutMs: ms });
+    await assert.rejects(db.execute(insert('no token')), expected);
+  }
+  assert.ok(relay.requests.every(({ method }) => method === 'GET'));
 });
 
 test('a missing or wrong token fails with the first request', async () => {
@@ -217,14 +244,49 @@ test('a transaction survives the loss of its first and last response, and of no 
   assert.deepEqual(await stored('failed'), []);
 });
 
-test('a transaction goes on while writes that wait for it fill every slot', async () => {
+test('a transaction and reads go on while writes that wait for it fill every slot', async () => {
   const db = connect({ ...options, concurrency: 1 });
   const tx = await db.transaction();
   await tx.execute(insert('slots'));
   const waiting = [db.execute(insert('slots')), db.execute(insert('slots'))];
+  const count = "SELECT count(*) AS n FROM t WHERE name = 'slots'";
+  for (const read of [count, `/* a */ -- b\n with c AS (${count}) SELECT * FROM c`]) {
+    assert.deepEqual((await db.execute(read)).rows, [{ n: 0 }]);
+    for (const mode of ['read', 'deferred'] as const)
+      assert.deepEqual((await db.batch([read, read], mode))[1]?.rows, [{ n: 0 }]);
+  }
   await tx.execute(insert('slots'));
   await Promise.all([tx.commit(), ...waiting]);
   assert.equal((await stored('slots')).length, 4);
+});
+
+test('copies of one process draw different keys', () => {
+  // Nothing in a copy's memory differs, so only bytes that are drawn for a key can.
+  const session = new Session(settingsFrom(options), new Credentials(options));
+  const [first, second] = [session.nextKey(), session.nextKey()];
+  assert.ok(first < second);
+  const differences = Array.from(first).filter((character, at) => character !== second[at]);
+  assert.ok(differences.length >= 10, `${first} ${second}`);
+});
+
+test('a repeat is reported without its values, even to a listener that throws', async () => {
+  using relay = await Relay.start(cluster);
+  const events: object[] = [];
+  const onEvent = (event: object): never => {
+    events.push({ ...event, elapsedMs: 0 });
+    throw new Error('the log is full');
+  };
+  const db = connect({ ...options, urls: relay.url, onEvent });
+  await db.execute('SELECT 1');
+  await withCut(relay, () => db.execute(insert('reported')));
+  const repeat = { kind: 'repeat', call: 'write', attempt: 1, url: relay.url, code: 'UNREACHABLE' };
+  assert.deepEqual(events, [{ ...repeat, elapsedMs: 0 }]);
+});
+
+test('half of an emoji is stored as U+FFFD', async () => {
+  const sql = 'INSERT INTO t (name) VALUES (?) RETURNING hex(name) AS stored';
+  const { rows } = await connect(options).execute({ sql, args: ['a😀'.slice(0, 2)] });
+  assert.deepEqual(rows, [{ stored: '61EFBFBD' }]);
 });
 
 test('errors of SQL and a request that is too large keep their codes', async () => {

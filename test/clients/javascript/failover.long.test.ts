@@ -11,6 +11,7 @@ import { eventually } from '#test/harness/wait.ts';
 import { installWithPrisma } from '#test/orms/install.ts';
 import { createEntriesSql, selectEntriesSql, Traffic } from '#test/orms/traffic.ts';
 import { isFullSize } from '#test/support/full-size.ts';
+import type { ConnectionEvent } from '../../../clients/javascript/src/index.ts';
 import { allNodes, prepareNodes, runNodes, stopNode } from './nodes.ts';
 import { connect, optionsOf } from './support.ts';
 
@@ -163,7 +164,12 @@ test('at the full rate of writes, each gets its 600 bytes through a failover', a
   const cluster = await prepareNodes(t);
   await runNodes(cluster, allNodes);
   const loops = 64;
-  const db = connect({ ...optionsOf(cluster), concurrency: loops });
+  const events: ConnectionEvent[] = [];
+  const db = connect({
+    ...optionsOf(cluster),
+    concurrency: loops,
+    onEvent: (event) => events.push(event),
+  });
   await db.execute('CREATE TABLE t (id INTEGER PRIMARY KEY, call INT, drawn TEXT)');
   const sql = 'INSERT INTO t VALUES (NULL, ?, hex(randomblob(300))) RETURNING *';
   const results: unknown[][] = [];
@@ -187,6 +193,9 @@ test('at the full rate of writes, each gets its 600 bytes through a failover', a
   callsMax = calls + 200;
   await writing;
 
+  const { at: successor } = await cluster.waitForLeader((leader + 1) % 3);
+  const lastChange = events.findLast(({ kind }) => kind === 'leader');
+  assert.equal(lastChange?.url, optionsOf(cluster).urls[successor]);
   assert.deepEqual(
     await cluster.query((leader + 1) % 3, 'SELECT * FROM t ORDER BY id', 'strong'),
     results.toSorted(([one], [other]) => Number(one) - Number(other)),

@@ -3,10 +3,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { rootCertificates } from 'node:tls';
 import { inspect } from 'node:util';
-import { type ConnectionOptions, connection } from '../../../clients/javascript/src/connection.ts';
+import { newPrivateKey } from '#security/tls/build-certificate.ts';
+import { type ConnectionOptions, connection } from '../../../clients/javascript/src/index.ts';
 
 const urls = 'https://db1:4001';
 const [certificate = ''] = rootCertificates;
+const otherKey = newPrivateKey();
 
 test('an invalid option is named, and its value is never quoted', () => {
   const cases: readonly [ConnectionOptions, RegExp][] = [
@@ -24,7 +26,15 @@ test('an invalid option is named, and its value is never quoted', () => {
     [{ urls, ca: import.meta.dirname }, /"ca" is neither/],
     [{ urls, ca: Buffer.from('secret') }, /"ca" is not in PEM format/],
     [{ urls, cert: certificate }, /both "cert" and "key"/],
-    [{ urls, cert: certificate, key: '-----BEGIN secret' }, /its unencrypted key/],
+    [{ urls, cert: certificate, key: '-----BEGIN secret' }, /"key" is not in PEM format/],
+    [{ urls, cert: certificate, key: otherKey }, /its unencrypted key/],
+    [{ urls, ca: '-----BEGIN CERTIFICATE-----' }, /"ca" .* is cut off/],
+    [{ urls, ca: certificate + certificate.slice(0, 200) }, /"ca" .* is cut off/],
+    [
+      { urls, ca: certificate.replace(/\n.+\n/, '\n') },
+      /"ca" has no certificate, or a damaged one/,
+    ],
+    [{ urls, ca: otherKey }, /"ca" has no certificate/],
     [{ urls, timeoutMs: 0 }, /"timeoutMs" must be an integer/],
     [{ urls, timeoutMs: Infinity }, /"timeoutMs" must be an integer/],
     [{ urls, concurrency: Number.NaN }, /"concurrency" must be an integer/],

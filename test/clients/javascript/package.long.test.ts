@@ -1,7 +1,7 @@
 // The client's tarball in an empty project, with the guide's examples and the printed variables.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { readdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
@@ -11,13 +11,10 @@ import { timeoutMs } from '#test/harness/wait.ts';
 import { clients, install } from '#test/orms/install.ts';
 import { root } from '#test/structure/source-text.ts';
 import { packClient } from '../../../tools/package/client-package.mjs';
+import { exampleWith } from './guide.ts';
+import { checkRuntime } from './runtime-check.ts';
 
-const guide = readFileSync(join(root, 'docs/guides/orms.md'), 'utf8');
-const examples = [...guide.matchAll(/^```js\n([\s\S]*?)^```/gm)].map(([, code = '']) => code);
-const exampleWith = (text: string): string =>
-  examples.find((code) => code.includes(text)) ?? assert.fail(`no example has ${text}`);
-
-test("the tarball installs alone, and the guide's examples run and have valid types", async (t) => {
+test('the tarball installs alone, and works as the guide says, in CommonJS and beside nock', async (t) => {
   const project = temporaryDirectory(t);
   const modules = join(project, 'node_modules');
   const run = async (program: string, ...args: readonly string[]): Promise<string> =>
@@ -26,7 +23,8 @@ test("the tarball installs alone, and the guide's examples run and have valid ty
   await run('npm', 'install', '--offline', '--no-audit', '--prefix', project, tarball);
   assert.deepEqual(readdirSync(modules), ['.package-lock.json', 'stockadedb-client']);
   await install(clients);
-  symlinkSync(join(clients, 'node_modules/@libsql'), join(modules, '@libsql'));
+  for (const name of ['@libsql', 'nock'])
+    symlinkSync(join(clients, 'node_modules', name), join(modules, name));
   symlinkSync(join(root, 'node_modules/@types'), join(modules, '@types'));
 
   const cluster = await Cluster.start(1);
@@ -40,10 +38,18 @@ test("the tarball installs alone, and the guide's examples run and have valid ty
   assert.equal(await runExample(first, variables.slice(0, 3)), "[ { id: 1, text: 'hello' } ]\n");
   await runExample(`${exampleWith('authToken')}await db.execute('SELECT * FROM note');`, variables);
 
-  writeFileSync(
-    join(project, 'app.mts'),
-    `${first}// @ts-expect-error\nconnection({ urls: 4001 });\n`,
-  );
-  const options = '--noEmit --strict --exactOptionalPropertyTypes --module nodenext --types node';
-  await run(join(root, 'node_modules/.bin/tsc'), ...options.split(' '), 'app.mts');
+  // As in Jest, `require` cannot load an ES module.
+  await checkRuntime(cluster, project, [process.execPath, '--no-require-module'], 'app.cjs');
+
+  const uses = `import { retrying, withExtendedCodes } from 'stockadedb-client';
+    void retrying(() => withExtendedCodes(createClient)(config).execute('')).then(({ rows }) => rows);
+    // @ts-expect-error
+    connection({ urls: 4001 });`;
+  writeFileSync(join(project, 'app.mts'), first + uses);
+  const inCommonJs = `import { connection } from 'stockadedb-client';
+    // @ts-expect-error
+    connection({ urls: 4001 });`;
+  writeFileSync(join(project, 'app.cts'), inCommonJs);
+  const options = '--noEmit --strict --exactOptionalPropertyTypes --module node16 --types node';
+  await run(join(root, 'node_modules/.bin/tsc'), ...options.split(' '), 'app.mts', 'app.cts');
 });

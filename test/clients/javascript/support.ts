@@ -4,7 +4,7 @@ import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import type { Cluster } from '#test/harness/cluster.ts';
 import { clients, install } from '#test/orms/install.ts';
-import { type ConnectionOptions, connection } from '../../../clients/javascript/src/connection.ts';
+import { type ConnectionOptions, connection } from '../../../clients/javascript/src/index.ts';
 
 interface ResultSet {
   readonly rows: readonly Readonly<Record<string, unknown>>[];
@@ -17,7 +17,7 @@ interface Statements {
 
 /** What the tests use of that package, which is not installed when types are checked. */
 export interface Client extends Statements {
-  batch(statements: readonly string[]): Promise<readonly ResultSet[]>;
+  batch(statements: readonly string[], mode?: 'read' | 'deferred'): Promise<readonly ResultSet[]>;
   migrate(statements: readonly string[]): Promise<readonly ResultSet[]>;
   transaction(mode?: 'read'): Promise<Transaction>;
 }

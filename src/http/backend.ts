@@ -164,10 +164,13 @@ export interface NodeView {
 }
 
 /** The leader's name, URL and peer address. */
-export type LeaderView = Pick<MemberRecord, 'name' | 'apiUrl' | 'peerAddress'>;
+export interface LeaderView extends Pick<MemberRecord, 'name' | 'apiUrl' | 'peerAddress'> {
+  /** Whether it is known to run 1.7 or later. See protocol/bulk-step.ts. */
+  readonly takesBulkSteps?: boolean;
+}
 
 /** A write for the leader to execute and replicate. */
-export interface BackendProposal extends Omit<SubmittedWrite, 'attempt'> {
+export interface BackendProposal extends Omit<SubmittedWrite, 'attempt' | 'isBulk'> {
   /** The write only frees space, so it is accepted on a nearly full disk. */
   readonly frees: boolean;
 }

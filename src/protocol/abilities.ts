@@ -14,6 +14,8 @@ export const abilities = [
   'user-denials',
   // Since 1.7: `Maintenance.erases_results`.
   'erases-results',
+  // Since 1.7: see bulk-step.ts.
+  'bulk-steps',
 ] as const;
 
 export type Ability = (typeof abilities)[number];

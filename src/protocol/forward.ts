@@ -61,8 +61,13 @@ export type ForwardKind = (typeof forwardKinds)[number];
 /** `KIND_MARKED_REQUEST`, as which a follower that runs 1.6 forwards a `request` with a mark. */
 const markedRequestKind = 17;
 
-const kindFrom = (number: number): ForwardKind | undefined =>
-  number === markedRequestKind ? 'request' : forwardKinds[number - 1];
+/** `KIND_BULK_STEP`, a `transaction-run` with `isBulk`. */
+const bulkStepKind = 18;
+
+const kindFrom = (number: number): ForwardKind | undefined => {
+  if (number === bulkStepKind) return 'transaction-run';
+  return number === markedRequestKind ? 'request' : forwardKinds[number - 1];
+};
 
 /** An API server: the name of its node, and its number there. */
 export interface Holder {
@@ -143,6 +148,8 @@ export interface ForwardRequest extends Sql, SqlOverrides {
   readonly idempotencyKey: string;
   /** Only for the kind `request`. See mark.ts. */
   readonly mark?: string | undefined;
+  /** Only for the kind `transaction-run`. See bulk-step.ts. */
+  readonly isBulk?: boolean | undefined;
   /** See `WriteRequest`. A leader that runs 1.6 ignores both. */
   readonly startWithinMs?: number | undefined;
   readonly attempt?: BeginAttempt | undefined;
@@ -218,7 +225,7 @@ export function* encodeForwardRequest(request: ForwardRequest): Sliced<Buffer> {
     ...request,
     statements,
     format: formatVersion,
-    kind: forwardKinds.indexOf(request.kind) + 1,
+    kind: request.isBulk ? bulkStepKind : forwardKinds.indexOf(request.kind) + 1,
     level: levels.indexOf(request.level) + 1,
   };
   return isLong(statements)
@@ -261,6 +268,7 @@ export function* decodeForwardRequest(
     ...(claim && { claim }),
     ...(issuance && { issuance }),
     ...(attempt && { attempt }),
+    ...(fields.kind === bulkStepKind && { isBulk: true }),
   };
   checkRequest(request);
   return request;

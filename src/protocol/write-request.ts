@@ -36,6 +36,8 @@ export interface WriteRequest {
    * never extended.
    */
   readonly startWithinMs?: number | undefined;
+  /** Only for a step of a held transaction. See bulk-step.ts. */
+  readonly isBulk?: boolean | undefined;
   /** Only for a request that begins a held transaction. */
   readonly attempt?: BeginAttempt | undefined;
 }

@@ -15,6 +15,7 @@ import type { WriterUsage } from '#db/workers/writer/watchdog.ts';
 import { onResult, type WriterProcess } from '#db/workers/writer/writer-process.ts';
 import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import type { HeldBegin, RefusedRequest } from '#db/writer/writer.ts';
+import { prefixOfStep } from '#protocol/bulk-step.ts';
 import { decodeCommand, decodeCommandHeader, encodeCommand } from '#protocol/command-codec.ts';
 import { commandKindOf } from '#protocol/command-kind.ts';
 import {
@@ -178,9 +179,18 @@ export class WritePath implements SequencedWriter {
 
   /** Converts a write to a request for the sequencer, with the time limit that applies to it. */
   requestOf(write: SubmittedWrite): WriteRequest {
-    const { user, requestId, command, render, deadlineMs, startWithinMs, attempt, long } = write;
-    const limit = this.#limitOf(write);
-    return { user, requestId, command, render, deadlineMs, startWithinMs, attempt, long, limit };
+    return {
+      user: write.user,
+      requestId: write.requestId,
+      command: write.command,
+      render: write.render,
+      limit: this.#limitOf(write),
+      long: write.long,
+      deadlineMs: write.deadlineMs,
+      startWithinMs: write.startWithinMs,
+      isBulk: write.isBulk,
+      attempt: write.attempt,
+    };
   }
 
   /** A writer that waits for a quorum, or for the next step of a transaction, has nothing to do. */
@@ -253,21 +263,24 @@ export class WritePath implements SequencedWriter {
     queueMicrotask(() => done({ kind: 'outcome', index: 0, outcome: noResults }));
   }
 
-  run({ command, render }: WriteRequest, done: StepDone): void {
+  run({ command, render, isBulk }: WriteRequest, done: StepDone): void {
     const held = this.#requireHeld();
     const writer = this.#writerForCall();
     const step = {
       ticket: heldTicket,
       command,
       render,
+      isBulk,
       clusterTimeMs: this.feed.clusterClock.nowMs(),
     };
     onResult(writer.calls.stepHeld(step), (result) => {
       if (result.kind === 'ran' && !result.onlyReads) {
         // The command is a view of a larger chunk from the pipe. Without a copy, that whole chunk
         // would stay in memory until the transaction ends.
-        held.steps.push(Buffer.from(command));
-        held.stepBytes += command.length;
+        const { stoppedAfter } = result;
+        const ran = stoppedAfter === undefined ? command : prefixOfStep(command, stoppedAfter);
+        held.steps.push(Buffer.from(ran));
+        held.stepBytes += ran.length;
       }
       if (held.stepBytes > payloadBytesMax) {
         // An honest writer refuses the step that exceeds the limit.

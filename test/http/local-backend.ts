@@ -115,7 +115,12 @@ export class LocalBackend implements Backend {
       role: 'leader',
       voter: true,
       term: 1,
-      leader: { name: 'n1', apiUrl: 'https://127.0.0.1:4001', peerAddress: '127.0.0.1:4002' },
+      leader: {
+        name: 'n1',
+        apiUrl: 'https://127.0.0.1:4001',
+        peerAddress: '127.0.0.1:4002',
+        takesBulkSteps: true,
+      },
       commitIndex: appliedIndex,
       appliedIndex,
       schemaIndex,
@@ -135,6 +140,11 @@ export class LocalBackend implements Backend {
     this.#readers.close();
     this.#changes?.close();
     this.#writer.close();
+  }
+
+  /** The data of the newest entry in the log. */
+  get lastEntry(): Uint8Array {
+    return this.#local.lastEntry();
   }
 
   /** Lets time pass in the write queue, whose clock otherwise stands still. */

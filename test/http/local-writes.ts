@@ -19,6 +19,7 @@ import { createDriver } from '#test/replication/events.ts';
 /** `onApplied` is called before a batch's responses are sent. */
 export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch) => void) => {
   let lastIndex = logIndex(writer.state.appliedIndex);
+  let lastEntry: Uint8Array = new Uint8Array();
   let closed = false;
   const later = (step: () => void): void => {
     setImmediate(() => closed || step());
@@ -54,6 +55,7 @@ export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch)
       },
       proposeAll: (commands: readonly Uint8Array[]) => {
         const index = logIndex(lastIndex + 1);
+        lastEntry = commands.at(-1) ?? lastEntry;
         lastIndex = logIndex(lastIndex + commands.length);
         later(() => driver.emit('commit', lastIndex));
         return { kind: 'accepted', index, term: term(1) };
@@ -92,5 +94,5 @@ export const openLocalWrites = (writer: Writer, onApplied: (batch: AppliedBatch)
     const startMs = performance.now();
     clock.monotonicMs = () => performance.now() - startMs;
   };
-  return { writes, close, startClock };
+  return { writes, close, startClock, lastEntry: () => lastEntry };
 };

@@ -60,6 +60,7 @@ const timeSensitiveTests = [
   'e2e/security/handshake-floods',
   'e2e/security/revocation',
   'e2e/smoke',
+  'e2e/sql/bulk-steps',
   'e2e/sql/cascading-drop',
   'e2e/sql/extensions',
   'e2e/sql/long-writes',

@@ -2,6 +2,7 @@
 // At the commit, those that did more than read become one command, which followers run at once.
 
 import { payloadBytesMax } from '#base/limits.ts';
+import { prefixOfStep } from '#protocol/bulk-step.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { type TransactionCommit, transactionCommandOf } from '#protocol/entry-data.ts';
@@ -43,7 +44,7 @@ export class InteractiveTransaction {
     return this.#begin.digestsRows === true;
   }
 
-  step({ command: encoded, render }: HeldStep): StepResult {
+  step({ command: encoded, render, isBulk }: HeldStep): StepResult {
     const { position, runner } = this.#machine;
     const command = decodeCommand(encoded);
     const { schemaIndex } = position;
@@ -52,26 +53,37 @@ export class InteractiveTransaction {
     if (parsed.statements.every(isRead)) {
       const reads = parseCommand(command, runner.texts, firstReadNumber + this.#reads);
       this.#reads += reads.statements.length;
-      return this.#stepResult(this.#currentSession().read(reads, render), true);
+      return this.#stepResult(this.#currentSession().read(reads, render, isBulk), true);
     }
-    this.#bytes += encoded.length;
-    if (this.#bytes > payloadBytesMax) return tooLarge;
-    let result = this.#currentSession().run(parsed, render);
+    if (this.#bytes + encoded.length > payloadBytesMax) return tooLarge;
+    let result = this.#currentSession().run(parsed, render, isBulk);
     while (result.ending === 'keys-conflict') {
       const keys = nextEnforcement[this.#currentSession().keys];
       if (keys === undefined) return mixedForeignKeys;
       const replayed = this.#startOver(keys);
       if (replayed === 'rolled-back') return mixedForeignKeys;
-      if (replayed === 'finished') result = this.#currentSession().run(parsed, render);
+      if (replayed === 'finished') result = this.#currentSession().run(parsed, render, isBulk);
     }
-    this.#steps.push({ encoded, parsed });
-    this.#statements += parsed.statements.length;
-    return this.#stepResult(result, false);
+    const { stoppedAt } = result;
+    if (stoppedAt === undefined) {
+      this.#keep(encoded, parsed);
+      return this.#stepResult(result, false);
+    }
+    const stoppedAfter = command.statements.indexOf(stoppedAt.element);
+    const statements = parsed.statements.slice(0, parsed.statements.indexOf(stoppedAt));
+    this.#keep(prefixOfStep(encoded, stoppedAfter), { ...parsed, statements });
+    return this.#stepResult(result, false, stoppedAfter);
   }
 
   /** Ends the session, and makes it the next entry. `command` is from {@link commandOf}. */
   finish(entry: EntryId, proposal: Proposal, command: Command): Executed {
     return this.#machine.closeSession(entry, proposal, command, this.#currentSession());
+  }
+
+  #keep(encoded: Uint8Array, parsed: ParsedCommand): void {
+    this.#steps.push({ encoded, parsed });
+    this.#bytes += encoded.length;
+    this.#statements += parsed.statements.length;
   }
 
   /** The session opens with the first step, whose reply can report a failure. */
@@ -103,6 +115,7 @@ export class InteractiveTransaction {
   #stepResult(
     { ending, texts, failure, costs = [] }: SessionResult,
     onlyReads: boolean,
+    stoppedAfter?: number,
   ): StepResult {
     return {
       kind: 'ran',
@@ -110,6 +123,7 @@ export class InteractiveTransaction {
       failed: failure !== undefined,
       rolledBack: ending === 'rolled-back',
       onlyReads,
+      stoppedAfter,
       schemaPrefix: this.#currentSession().prefix,
       costs,
     };

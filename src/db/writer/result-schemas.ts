@@ -67,6 +67,8 @@ export const step = kinds([
     rolledBack: flag,
     /** The step changed nothing, and is left out of the entry. */
     onlyReads: flag,
+    /** Set if a bulk step has stopped early: how many of its statements ran. */
+    stoppedAfter: maybe(count({ minimum: 1 })),
     /** For the authorizer; see schema-prefix.ts. */
     schemaPrefix: texts,
     costs: costsSchema,

@@ -13,7 +13,9 @@ import { keywordOf, nameOf } from '#db/sql/tokenizer.ts';
 import type { SqlError } from '#db/sqlite/connection.ts';
 import { formatErrorResult, formatWriteResult, truncateMessage } from '#db/sqlite/results.ts';
 import { OutcomeChain } from '#db/storage/outcome-chain.ts';
+import { bulkResultsLengthMax } from '#protocol/bulk-step.ts';
 import type { Command } from '#protocol/command.ts';
+import { isHranaError } from '#protocol/outcome.ts';
 import type { RecordedFailure } from '#protocol/proposal.ts';
 import { addFailure, type CostMeter, type StatementCost } from '#protocol/statement-cost.ts';
 import type { KeyEnforcement } from './foreign-keys.ts';
@@ -61,6 +63,8 @@ export interface SessionResult {
   readonly failure: string | undefined;
   /** Absent in a replay. */
   readonly costs?: readonly StatementCost[] | undefined;
+  /** The first statement that did not run, if a bulk step has stopped early. */
+  readonly stoppedAt?: SingleStatement | undefined;
 }
 
 export const noResults: SessionResult = { ending: 'finished', texts: [], failure: undefined };
@@ -124,6 +128,19 @@ const addOutcome = (cost: StatementCost | undefined, outcome: StatementOutcome):
   cost.rows += Math.max(outcome.rowsAffected, outcome.rowsReturned ?? 0);
   if (outcome.code !== '') addFailure(cost, outcome.code);
 };
+
+/** Decides, before each statement of a bulk step, whether the step ends there. */
+class BulkLimit {
+  #resultsLength = 0;
+
+  /** @param results those of the statements so far, of which the last is new */
+  isReached(results: readonly string[]): boolean {
+    const last = results.at(-1) ?? '';
+    this.#resultsLength += last.length;
+    // Rows that cannot be returned are an error for the client too, although the statement ran.
+    return isHranaError(last) || this.#resultsLength >= bulkResultsLengthMax;
+  }
+}
 
 /** One entry's connection state. Every method may throw MachineError. */
 export class Session {
@@ -205,7 +222,7 @@ export class Session {
   }
 
   /** Executes a request or a step. */
-  run(command: ParsedCommand, render: number): SessionResult {
+  run(command: ParsedCommand, render: number, isBulk = false): SessionResult {
     const meter = this.#options.isReplay ? undefined : this.#runner.newMeter();
     const { statements } = command;
     this.#runner.startCommand(command, this.#isInteractive);
@@ -217,9 +234,15 @@ export class Session {
     /** The rest of a text is skipped after a failure, as in sqlite3_exec(). */
     let nextText = 0;
     let ending: SessionResult['ending'] = 'finished';
+    const bulk = isBulk ? new BulkLimit() : undefined;
+    let stoppedAt: SingleStatement | undefined;
     let at = -1;
     for (const single of statements) {
       if (++at < nextText) continue;
+      if (this.#stopsBefore(single, texts, bulk)) {
+        stoppedAt = single;
+        break;
+      }
       const hadLevels = this.#savepoints.hasUserLevels;
       cost = costOf(meter, single, cost);
       const outcome = this.#runStatement(single, render);
@@ -248,19 +271,21 @@ export class Session {
     }
     if (ending === 'finished') this.#savepoints.endCommand();
     meter?.pause();
-    return { ending, texts, failure, costs: meter?.costs };
+    return { ending, texts, failure, costs: meter?.costs, stoppedAt };
   }
 
   /** Executes a read-only step. It leaves no trace in the session. */
-  read(command: ParsedCommand, render: number): SessionResult {
+  read(command: ParsedCommand, render: number, isBulk = false): SessionResult {
     this.#runner.startCommand(command, true);
     const texts: string[] = [];
     let failure: string | undefined;
     let failed: SingleStatement | undefined;
     const meter = this.#runner.newMeter();
     let cost: StatementCost | undefined;
+    const bulk = isBulk ? new BulkLimit() : undefined;
     for (const single of command.statements) {
       if (single.element === failed?.element) continue;
+      if (this.#stopsBefore(single, texts, bulk)) break;
       cost = costOf(meter, single, cost);
       const outcome = this.#runRead(single, render);
       addOutcome(cost, outcome);
@@ -287,6 +312,13 @@ export class Session {
       error: commitError === undefined ? '' : cause + commitError.message,
       status: failure === undefined && commitError === undefined ? 'succeeded' : failedStatus,
     };
+  }
+
+  /** In a bulk step, each statement has the whole limit on results, as if it were sent alone. */
+  #stopsBefore({ at }: SingleStatement, texts: readonly string[], bulk?: BulkLimit): boolean {
+    if (bulk === undefined || at > 0) return false;
+    this.#runner.resetResultLimit();
+    return bulk.isReached(texts);
   }
 
   /** Records a failure that other nodes cannot, or need not, find by running the statement. */

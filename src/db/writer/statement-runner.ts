@@ -136,6 +136,10 @@ export class StatementRunner {
   startCommand({ transaction, statements }: ParsedCommand, isStep: boolean): void {
     this.#undoesFailed = !transaction;
     this.#keepsCounters = isStep || statements.some(({ cached }) => cached.callsCounters);
+    this.resetResultLimit();
+  }
+
+  resetResultLimit(): void {
     this.#bytesLeft = this.#limits.bytesMax;
   }
 

@@ -101,6 +101,8 @@ export interface HeldStep extends Timed {
    */
   readonly command: Uint8Array;
   readonly render: number;
+  /** See protocol/bulk-step.ts. It needs `renderBits.hrana`. */
+  readonly isBulk?: boolean | undefined;
 }
 
 /** After `stale` the transaction continues. After `refused` it has been rolled back. */

@@ -130,6 +130,10 @@ const replacementOf = (name: string, call: string, counters: StreamCounters): st
  */
 export const withOriginalColumnNames = (cols: string): string => cols.replace(replacedCall, '$1$2');
 
+/** Whether a statement is a single query or change of rows. */
+export const isDataStatement = (sql: ClassifiedSql): boolean =>
+  sql.parts === undefined && dataVerbs.has(firstKeyword(sql));
+
 /** Whether a statement, or a part of a script, sets changes(). */
 export const mayChangeRows = (sql: ClassifiedSql): boolean =>
   sql.kind === 'write' && (sql.parts?.some(mayChangeRows) ?? dataVerbs.has(firstKeyword(sql)));

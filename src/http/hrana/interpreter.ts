@@ -13,8 +13,10 @@ import { andThen } from '#base/io/awaitable.ts';
 import { statementsMax } from '#base/limits.ts';
 import { responseSliceBytes } from '#http/limits.ts';
 import { resultLostCode } from '#http/service/writes.ts';
+import { bulkStepTarget } from '#protocol/bulk-step.ts';
 import type { Value } from '#protocol/command.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
+import { isDataStatement } from './counters.ts';
 import type { DataClient } from './data-client.ts';
 import {
   type BatchStep,
@@ -35,7 +37,13 @@ import {
 } from './results.ts';
 import { withScriptJoined, withWritesJoined } from './script-joining.ts';
 import { type ClassifiedSql, noOperation, parameterNames, splitSql } from './sql-text.ts';
-import type { BoundSql, PendingStep, Series, Stream } from './stream.ts';
+import {
+  type BoundSql,
+  estimatedBytesOf,
+  type PendingStep,
+  type Series,
+  type Stream,
+} from './stream.ts';
 
 /** What a transport puts around the response to a request. */
 export interface Envelope {
@@ -108,6 +116,8 @@ export class Interpreter {
   #sqlCharacters = 0;
   /** Set once the request has exceeded a limit on its size. */
   #tooLarge: Failure | undefined;
+  /** Shrinks when bulk steps stop early, because their remaining statements are sent in vain. */
+  #bulkLengthMax: number = bulkStepTarget.statements;
   #cursorSteps: readonly BoundStep[] = [];
   /** How many of `#cursorSteps` have yielded an entry or were skipped. */
   #begunSteps = 0;
@@ -296,8 +306,11 @@ export class Interpreter {
       const first = outcomes.length;
       const transaction = this.#stream.isAutocommit ? batchTransactionAt(steps, first) : undefined;
       const next = stepAfterBegin(steps, first);
-      let outputs = this.#outputsOf(step, next, transaction);
+      const bulk = this.#stream.holdsWriter ? bulkAt(steps, first, this.#bulkLengthMax) : undefined;
+      let outputs = bulk ? await this.#runBulk(bulk) : this.#outputsOf(step, next, transaction);
       if (transaction !== undefined) outputs = this.#applyWantRows(outputs, transaction.steps);
+      else if (bulk)
+        outputs = this.#applyWantRows(outputs, steps.slice(first, first + bulk.length));
       else if (next !== undefined || !step.wantRows)
         outputs = this.#applyWantRows(outputs, steps.slice(first, first + 2));
       for await (const output of outputs) {
@@ -315,6 +328,13 @@ export class Interpreter {
       if (isRolledBack) yield [rollbackStep, emptyOutput];
       outcomes.push(isRolledBack ? 'ok' : 'skipped');
     }
+  }
+
+  async #runBulk(statements: readonly BoundSql[]): Promise<Outputs> {
+    const outputs = await this.#stream.executeInBulk(statements);
+    const length = outputs.length < statements.length ? outputs.length : this.#bulkLengthMax;
+    this.#bulkLengthMax = Math.min(2 * length, bulkStepTarget.statements);
+    return outputs;
   }
 
   /**
@@ -541,10 +561,36 @@ const stepAfterBegin = (steps: readonly BoundStep[], at: number): BoundSql | und
   const next = steps[at + 1];
   if (begin?.kind !== 'begin' || begin.readOnly || next === undefined) return undefined;
   const { condition, statement } = next;
-  const isCertain =
-    condition === undefined || requiresSuccessOf(at, condition) || requiresTransaction(condition);
-  return isCertain && !(statement instanceof Failure) ? statement : undefined;
+  return followsSuccessOf(at, condition) && !(statement instanceof Failure) ? statement : undefined;
 };
+
+/**
+ * The statements from step `first` on that can form a bulk step, unless those are fewer than two.
+ * Only queries and changes of rows do, because others affect how later ones are authorized.
+ */
+const bulkAt = (
+  steps: readonly BoundStep[],
+  first: number,
+  lengthMax: number,
+): readonly BoundSql[] | undefined => {
+  if (first + 1 === steps.length) return undefined;
+  const statements: BoundSql[] = [];
+  let bytes = 0;
+  for (const [offset, { condition, statement }] of steps
+    .slice(first, first + lengthMax)
+    .entries()) {
+    if (statement instanceof Failure) break;
+    if (offset > 0 && !followsSuccessOf(first + offset - 1, condition)) break;
+    bytes += estimatedBytesOf(statement);
+    if (bytes > bulkStepTarget.bytes || !isDataStatement(statement.sql)) break;
+    statements.push(statement);
+  }
+  return statements.length > 1 ? statements : undefined;
+};
+
+/** Whether a condition is certain to hold if `step` has succeeded in an open transaction. */
+const followsSuccessOf = (step: number, condition: Condition | undefined): boolean =>
+  condition === undefined || requiresSuccessOf(step, condition) || requiresTransaction(condition);
 
 const requiresTransaction = (condition: Condition): boolean =>
   condition.type === 'not' && condition.cond.type === 'is_autocommit';

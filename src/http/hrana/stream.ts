@@ -21,7 +21,7 @@ import { resultLostCode } from '#http/service/writes.ts';
 import type { Sql, Statement, Value } from '#protocol/command.ts';
 import { type BatonClaim, firstBatonToken, holderOf, newRoutedId } from '#protocol/forward.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
-import type { WriteRefusal } from '#protocol/write-request.ts';
+import { refused, type WriteRefusal } from '#protocol/write-request.ts';
 import { describeUnknownOutcome } from './attempt.ts';
 import {
   type Baton,
@@ -58,7 +58,10 @@ interface Transaction {
   readonly readOnly: boolean;
   /** total_changes() at BEGIN. */
   readonly totalBefore: string;
-  /** A script reports only its last statement, so the counters may have missed its changes. */
+  /**
+   * The counters may have missed changes: a script reports only its last statement, and `OR FAIL`
+   * keeps rows without reporting them. Nodes of 1.6 know the field by this name.
+   */
   readonly hasRunScript?: boolean | undefined;
   /** The token for the next baton. Absent while that is still `firstBatonToken`. */
   readonly token?: string;
@@ -125,6 +128,7 @@ interface SendOptions {
   readonly hasUserLevel?: boolean;
   /** For the first statement. After one that changes rows, the connection has the value. */
   readonly changesFrom?: ChangesSource;
+  readonly isBulk?: boolean;
 }
 
 const initialState: IdleState = { pragmas: initialPragmas, counters: initialCounters };
@@ -601,7 +605,9 @@ export class Stream {
     }
     if (this.#abortReason !== undefined) return this.#abortReason;
     const asSent = { texts: [sql.text], statements: [{ text: 0, positional: [], named: [] }] };
-    const reply = await this.#sendSql('describe', asSent, false, this.isAutocommit && reads);
+    const reply = await this.#sendSql('describe', asSent, {
+      hasUserLevel: this.isAutocommit && reads,
+    });
     if (reply.kind === 'refused') return this.#handleReadRefusal(reply);
     const columns = JSON.parse(reply.json.toString()) as readonly unknown[] | string;
     return typeof columns === 'string' ? sqlError(columns) : columns;
@@ -739,25 +745,54 @@ export class Stream {
 
   /** Runs a statement in the transaction that holds the writer. */
   async #runStep(statement: BoundSql): Promise<Output> {
-    // Until the transaction changes a row, its connection does not know the stream's changes().
-    const isUnchanged = this.#counters.total === this.#transaction?.totalBefore;
-    const changesFrom = isUnchanged && !this.#transaction?.hasRunScript ? 'stream' : 'connection';
+    const changesFrom = this.#changesSource;
     const reply = await this.#send('transaction-run', [statement], { changesFrom });
     if (reply.kind === 'refused') return this.#handleStepRefusal(reply);
     return this.#outputOfStep(statement.sql, reply.json, reply.error);
   }
 
+  /** Until the transaction changes a row, its connection does not know the stream's changes(). */
+  get #changesSource(): ChangesSource {
+    const isUnchanged = this.#counters.total === this.#transaction?.totalBefore;
+    return isUnchanged && !this.#transaction?.hasRunScript ? 'stream' : 'connection';
+  }
+
+  /**
+   * Runs data statements as a bulk step (protocol/bulk-step.ts), while the stream `holdsWriter`.
+   * Returns the outputs of those that ran: at least one, and no failure before the last.
+   */
+  async executeInBulk(statements: readonly BoundSql[]): Promise<readonly Output[]> {
+    if (this.closedError !== undefined) return [this.closedError];
+    const changesFrom = this.#changesSource;
+    const reply = await this.#send('transaction-run', statements, { changesFrom, isBulk: true });
+    if (reply.kind === 'refused') return [this.#handleStepRefusal(reply)];
+    const outputs = await this.#outputsOf(reply.json, true);
+    await this.#client.inSlices(this.#updateCounters(statements, outputs));
+    this.#endStep(statements[outputs.length - 1]?.sql, outputs.at(-1), reply.error);
+    const failedAt = outputs.findIndex((output) => output instanceof Failure);
+    if (failedAt < 0 || failedAt === outputs.length - 1) return outputs;
+    // There was no memory for a result. The client would take the later statements not to have run.
+    const reason = this.#abort(transactionLost(refused('queue_full', tooLarge.message)));
+    return [...outputs.slice(0, failedAt), reason];
+  }
+
   async #outputOfStep(sql: ClassifiedSql, json: Buffer, error: string): Promise<Output> {
     const output = onlyOutputOf(await this.#outputsOf(json, sql.kind === 'write'));
     this.#counters = countersAfter(this.#counters, sql, output);
-    if (this.#state.kind === 'open' && sql.parts?.some(mayChangeRows)) {
+    this.#endStep(sql, output, error);
+    return output;
+  }
+
+  /** Takes note of the last statement of a step. `error` is that of the step's reply. */
+  #endStep(sql: ClassifiedSql | undefined, output: Output | undefined, error: string): void {
+    const mayKeepRows = output instanceof Failure && output.code === 'SQLITE_CONSTRAINT';
+    if (this.#state.kind === 'open' && (mayKeepRows || sql?.parts?.some(mayChangeRows))) {
       const transaction = { ...this.#state.transaction, hasRunScript: true };
       this.#state = { ...this.#state, transaction };
     }
     // SQL errors are in `output`. A step has an error of its own only after one like OR ROLLBACK.
     const hasEndedTransaction = error !== '';
     if (hasEndedTransaction) this.#endTransaction({ kind: 'failed', reason: rolledBack });
-    return output;
   }
 
   *#updateCounters(statements: readonly BoundSql[], results: readonly Output[]): Sliced<void> {
@@ -917,17 +952,18 @@ export class Stream {
   #send(
     kind: SqlRequest['kind'],
     bound: readonly BoundSql[],
-    { atomic = false, hasUserLevel = false, changesFrom = 'stream' }: SendOptions = {},
+    options: SendOptions = {},
   ): Promise<DataReply> {
+    const { changesFrom = 'stream' } = options;
     const translation = this.#client.inSlices(this.#translateAll(bound, changesFrom));
-    return andThen(translation, (sql) => this.#sendSql(kind, sql, atomic, hasUserLevel));
+    return andThen(translation, (sql) => this.#sendSql(kind, sql, options));
   }
 
-  #sendSql(kind: SqlRequest['kind'], sql: Sql, transaction: boolean, hasUserLevel: boolean) {
-    const { texts, statements } = sql;
+  #sendSql(kind: SqlRequest['kind'], { texts, statements }: Sql, options: SendOptions) {
+    const { atomic: transaction = false, hasUserLevel = false, isBulk } = options;
     const transactionId = this.#transaction?.id;
     const foreignKeys = this.#foreignKeysOverride;
-    const request = { kind, texts, statements, transaction, transactionId, foreignKeys };
+    const request = { kind, texts, statements, transaction, transactionId, foreignKeys, isBulk };
     return this.#claim === undefined
       ? this.#client.send(request, hasUserLevel)
       : this.#sendWithClaim(request);
@@ -950,12 +986,18 @@ const onlyOutputOf = (results: readonly Output[] | Failure): Output =>
  * Whether the leader is likely to run a statement with BEGIN. An estimate of the size is enough:
  * the leader skips a statement that is too large, and that is then sent again by itself.
  */
-const mayGoWithBegin = ({ sql, args }: BoundSql): boolean => {
-  if (sql.kind !== 'read' && sql.kind !== 'write' && sql.kind !== 'savepoint') return false;
+const mayGoWithBegin = (statement: BoundSql): boolean => {
+  const { kind } = statement.sql;
+  if (kind !== 'read' && kind !== 'write' && kind !== 'savepoint') return false;
+  return estimatedBytesOf(statement) <= firstStepBytesMax;
+};
+
+/** About the size of a statement in a command. */
+export const estimatedBytesOf = ({ sql, args }: BoundSql): number => {
   let size = sql.text.length;
   for (const value of args)
     size += typeof value === 'string' || value instanceof Uint8Array ? value.length : 1;
-  return size <= firstStepBytesMax;
+  return size;
 };
 
 /** After too long a wait for the writer, the code is SQLITE_BUSY, which clients know to retry. */

@@ -49,6 +49,8 @@ export interface SqlRequest extends Sql, Waiting {
     | 'transaction-run';
   /** The statements succeed or fail together. */
   readonly transaction?: boolean | undefined;
+  /** Only for a libSQL `transaction-run`. See protocol/bulk-step.ts. */
+  readonly isBulk?: boolean | undefined;
   /** The interactive transaction in which they run. */
   readonly transactionId?: string | undefined;
   readonly claim?: BatonClaim | undefined;

@@ -33,6 +33,7 @@ export const messageOf = (
     idempotencyKey: 'idempotencyKey' in request ? (request.idempotencyKey ?? '') : '',
     mark: 'mark' in request ? request.mark : undefined,
     startWithinMs: startWithinMs && Math.max(0, startWithinMs),
+    isBulk: 'isBulk' in request ? request.isBulk : undefined,
     attempt: 'attempt' in request ? request.attempt : undefined,
     foreignKeys: 'foreignKeys' in request ? request.foreignKeys : undefined,
     doubleQuotedStrings: options.doubleQuotedStrings,
@@ -96,6 +97,7 @@ const unflatten = (message: ForwardRequest): DataRequest | undefined => {
         claim,
         idempotencyKey,
         mark: message.mark,
+        isBulk: message.isBulk,
         startWithinMs,
         foreignKeys,
       };

@@ -36,7 +36,8 @@ export const hasSql = (running: RunningRequest): running is RunningSql =>
 /** It is also the signal that cancels its job in a reader. It has at most one at a time. */
 export class RunningRequest implements JobSignal {
   readonly caller: Caller;
-  readonly request: DataRequest;
+  /** Only `shortenBulkStep` replaces it. */
+  request: DataRequest;
   readonly options: RequestOptions;
   /** The API server that has its read-only transaction or its stream. */
   readonly holder: Holder | undefined;
@@ -95,6 +96,20 @@ export class RunningRequest implements JobSignal {
   /** Whether its user had the rule `audit_reads` at the last check. */
   get auditsReads(): boolean {
     return this.#principal?.limits.audit_reads === true;
+  }
+
+  /** Reduces a bulk step to its first statement. Returns false for any other request. */
+  shortenBulkStep(): boolean {
+    const { request } = this;
+    if (!('isBulk' in request) || request.isBulk !== true) return false;
+    const statements = request.statements.slice(0, 1);
+    this.request = {
+      ...request,
+      isBulk: false,
+      texts: statements.map(({ text }) => request.texts[text] ?? ''),
+      statements: statements.map((statement) => ({ ...statement, text: 0 })),
+    };
+    return true;
   }
 
   /** Begins the next step, and returns the rights for it. @throws CodedError if there are none */

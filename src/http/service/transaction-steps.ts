@@ -119,7 +119,7 @@ const runStatements = async (services: StepServices, running: RunningSql): Promi
     : run(services, running, guess));
   if (reply.kind === 'state') {
     migration.id = reply.prefix.length > 0 ? id : undefined;
-    const sql = await authorizer.authorize(running, connectionOf(running, reply));
+    const sql = await authorizeStep(authorizer, running, connectionOf(running, reply));
     reply = await run(services, running, sql, reply.revision);
   }
   if (reply.kind === 'schema-changed') throw new SchemaChanged(reply.schemaIndex);
@@ -130,6 +130,27 @@ const runStatements = async (services: StepServices, running: RunningSql): Promi
 const resultOfRun = ({ options }: RunningSql, { json, open }: RanReply): DataResult =>
   resultOf(json, 0, !open && isHrana(options) ? 'the statement ended its transaction' : '');
 
+const isUnauthorized = (error: unknown): boolean =>
+  error instanceof CodedError &&
+  (error.code === 'statement_refused' || error.code === 'permission_denied');
+
+/**
+ * The statements before a denied one must run, and the denial must be reported for the right one.
+ * So of a bulk step that is denied, only the first statement is tried. Its sender then continues.
+ */
+const authorizeStep = async (
+  authorizer: RequestAuthorizer,
+  running: RunningSql,
+  connection: AuthorizeOptions,
+): Promise<AuthorizedSql> => {
+  try {
+    return await authorizer.authorize(running, connection);
+  } catch (error) {
+    if (!isUnauthorized(error) || !running.shortenBulkStep()) throw error;
+    return authorizer.authorize(running, connection);
+  }
+};
+
 /** Undefined for a refusal: the transaction's own schema may allow what this one does not. */
 const authorizeForCommittedSchema = async (
   authorizer: RequestAuthorizer,
@@ -138,8 +159,7 @@ const authorizeForCommittedSchema = async (
   try {
     return await authorizer.authorize(running, { prefix: [] });
   } catch (error) {
-    const code = error instanceof CodedError ? error.code : undefined;
-    if (code === 'statement_refused' || code === 'permission_denied') return undefined;
+    if (isUnauthorized(error)) return undefined;
     throw error;
   }
 };
@@ -151,7 +171,7 @@ const run = async (
   revision?: number,
 ): Promise<AcceptedReply> => {
   const { request, options, caller } = running;
-  const { claim, foreignKeys } = request;
+  const { claim, foreignKeys, isBulk } = request;
   const statements = {
     // In Hrana a failed statement undoes only what it would undo in SQLite.
     command: await commandOf(caller, sql, { transaction: !isHrana(options) }),
@@ -170,6 +190,7 @@ const run = async (
           claim,
           revision,
           foreignKeys,
+          isBulk,
           ...statements,
         };
   const startedMs = running.elapsedMs;

@@ -95,6 +95,8 @@ export const transactionStepSchema = kinds([
      */
     revision: maybe(count()),
     foreignKeys: maybe(flag),
+    /** See protocol/bulk-step.ts. */
+    isBulk: maybe(flag),
   }),
   // After a lost reply it may be sent again, also to a new leader, which looks up the outcome.
   // `key` is the Idempotency-Key, or empty.

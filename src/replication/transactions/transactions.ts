@@ -15,6 +15,7 @@ import {
   idleInTransaction,
   StatementStatistics,
 } from '#base/telemetry/statement-statistics.ts';
+import { bulkStepBytesMax } from '#protocol/bulk-step.ts';
 import type { Command } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
@@ -150,6 +151,10 @@ const noSuchTransaction = refused(
   'no such transaction is open at the leader: it was ended, ran out of time, or the leader changed',
 );
 const clientRollback = refused('transaction_ended', 'its client asked for a rollback');
+const bulkStepTooLarge = refused(
+  'body_too_large',
+  `consecutive statements of a batch have grown to more than ${bulkStepBytesMax} bytes`,
+);
 const killedByOperator = refused('killed', 'a user with the permission kill ended it');
 const userChanged = refused(
   'transaction_ended',
@@ -368,6 +373,10 @@ export class LeaderTransactions {
     // A step that ran since `inspect` may have changed the schema for which this was authorized.
     if (step.revision !== undefined && step.revision !== transaction.revision) {
       done(stepInProgress);
+      return;
+    }
+    if (step.isBulk === true && step.command.length > bulkStepBytesMax) {
+      done(bulkStepTooLarge);
       return;
     }
     clearTimeout(transaction.expiryTimer);

@@ -116,6 +116,8 @@ export const writerChecks: ChildChecks<WriterService, WriterEvents> = {
         if (request === undefined) return false;
         return fitsCommand(result, executedFirst[commandKindOf(request.command)]);
       }),
+    stepHeld: (result, { isBulk }) =>
+      isBulk === true || result.kind !== 'ran' || result.stoppedAfter === undefined,
     finishHeld: (result) => fitsCommand(result, true),
   },
   calls: {

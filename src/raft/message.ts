@@ -78,6 +78,8 @@ export interface NodeReport {
   readonly applyingMs: number;
   /** The names of its faults. A node of 1.6 lists none. */
   readonly faults: readonly string[];
+  /** Bit N is set if it is connected to voter N. A node of 1.6 sets none. */
+  readonly reachedVoters: number;
 }
 
 /** Echoes a heartbeat's `readContext`. `note` is driver data, opaque to the core. */

@@ -85,10 +85,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
   get faults(): ReportedFaults {
     const { feed, writer, disk, apiHealth, checker, removal } = this.#options;
     return {
-      logStalled: disk.stalledTicks >= stallTicks,
-      diskFull: disk.isFull,
-      filesMissing: disk.hasLostFiles,
-      diskLow: disk.isLow,
+      ...disk.faults,
       processStalled: writer.stalledTicks >= stallTicks || checker.isStalled || apiHealth.isStalled,
       apiFailing: apiHealth.isFailing,
       dataUnusable: checker.refusesReads || checker.verifier.defersWrites,

@@ -74,9 +74,21 @@ export class Followers {
 
   /** Until its first report, a follower is impaired: better than a leader that cannot write. */
   rankOf(name: NodeId): Rank {
-    if (this.#isSilent(name)) return ranks.cannotVote;
+    if (this.#isSilent(name)) return this.isCutOff(name) ? ranks.cannotWrite : ranks.cannotVote;
     const { report, logRank } = this.#stateOf(name);
     return worstOf(report === undefined ? ranks.impaired : rankFrom(report.rank), logRank);
+  }
+
+  /**
+   * Whether other voters reach a voter that this node does not. A leader that took it for dead
+   * would see no quorum for a successor, and stay although it cannot write.
+   */
+  isCutOff(name: NodeId): boolean {
+    const { raft, transport } = this.#options;
+    const { voters } = raft.membership;
+    const at = voters.indexOf(name);
+    if (at < 0 || !this.#isSilent(name) || transport.isFlowing(name)) return false;
+    return voters.some((other) => ((this.reportOf(other)?.reachedVoters ?? 0) >>> at) % 2 === 1);
   }
 
   /** Undefined unless the follower still responds. */

@@ -60,10 +60,14 @@ export class RankWatch {
 
   /** What this node tells its leader. */
   get report(): NodeReport {
-    const { canAppend, wallMs } = this.#options;
+    const { raft, transport, canAppend, wallMs } = this.#options;
     const applyingMs = Math.round(this.#options.applyingMs());
     const { rank, faults } = this.ranking;
-    return { rank, faults, wallMs: wallMs(), isFull: !canAppend(), applyingMs };
+    const reachedVoters = raft.membership.voters.reduce(
+      (bits, name, at) => (at < 32 && transport.isFlowing(name) ? bits + 2 ** at : bits),
+      0,
+    );
+    return { rank, faults, reachedVoters, wallMs: wallMs(), isFull: !canAppend(), applyingMs };
   }
 
   /** Pass each outgoing message through it. */

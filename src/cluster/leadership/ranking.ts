@@ -14,8 +14,9 @@
 //
 // Every move goes to a better rank, so the leadership cannot circle while the ranks stay as they
 // are. But some faults show only while a node leads. A node that gave up therefore keeps its rank
-// until one leader has lasted a minute, or is only impaired once that leader's writes advance.
-// Each time that it gives up again, it stays impaired for twice as long. That is the only back-off.
+// until one leader has lasted a minute. It is only impaired once that leader's writes advance, or
+// if its disk was the reason. Each time that it gives up again, it stays impaired for twice as
+// long. That is the only back-off.
 //
 // An example with three voters, in which n1 leads:
 //
@@ -60,7 +61,7 @@ export interface RankingOptions {
     | 'stepDown'
     | 'delayCampaigns'
   >;
-  readonly followers: Pick<Followers, 'rankOf' | 'isQuorumStalled' | 'reportOf' | 'lacksSpace'>;
+  readonly followers: Followers;
   readonly clocks: Pick<Clocks, 'isWrong' | 'isFarOff'>;
   /** The present faults of this node. */
   readonly faults: () => Faults;
@@ -164,7 +165,8 @@ export class Ranking {
   /** This node's rank as the leader. */
   get #leaderRank(): Rank {
     const { faults, followers, clocks } = this.#options;
-    if (followers.isQuorumStalled) return ranks.cannotWrite;
+    if (followers.isQuorumStalled || followers.blockingFullVoters.length > 0)
+      return ranks.cannotWrite;
     const ownFaults = faults();
     const rank = worstOf(leaderRankOf(ownFaults), clocks.isFarOff ? ranks.impaired : ranks.fit);
     // It refuses the writes that need space, so even an impaired voter with space is better.
@@ -175,7 +177,8 @@ export class Ranking {
   get #couldOthersGrow(): boolean {
     const { followers } = this.#options;
     const hasSpace = (name: NodeId): boolean =>
-      followers.reportOf(name)?.isFull === false && !followers.lacksSpace(name);
+      followers.isCutOff(name) ||
+      (followers.reportOf(name)?.isFull === false && !followers.lacksSpace(name));
     const [best] = this.successors;
     return best !== undefined && hasSpace(best.node) && this.#areOthersQuorum(hasSpace);
   }
@@ -208,7 +211,7 @@ export class Ranking {
     return followers.isQuorumStalled && match < raft.lastIndex;
   }
 
-  /** Returns the rank that this node keeps. A disk that has recovered can vote at once. */
+  /** Returns the rank that this node keeps. A follower sees for itself when its disk recovers. */
   #giveWayTo(successor: Follower, ownRank: Rank): Rank {
     const { raft } = this.#options;
     if (this.#mustStepDownFor(successor)) {
@@ -216,7 +219,7 @@ export class Ranking {
       return ranks.cannotVote;
     }
     raft.transferLeadership(successor.node);
-    return ownRank < ranks.cannotWrite ? ranks.impaired : ranks.cannotWrite;
+    return ownRank === ranks.cannotWrite ? ownRank : ranks.impaired;
   }
 
   #updateResignation(): void {

@@ -52,11 +52,11 @@ export class StallAlarms {
   }
 
   #updateWritesAlarm(isLeader: boolean): void {
-    const { ranking, alarms } = this.#options;
+    const { ranking, faults, alarms } = this.#options;
     const cause = isLeader ? this.#causeOfStall() : undefined;
     this.#writes.tick(cause && 'stalled');
-    const hasEnded = isLeader ? cause === undefined : !ranking.hasGivenUpWriting;
-    if (hasEnded) alarms.clear('writes_stalled');
+    const lasts = isLeader ? cause !== undefined : ranking.hasGivenUpWriting || faults().logStalled;
+    if (!lasts) alarms.clear('writes_stalled');
     else if (this.#writes.ticks >= confirmTicks) {
       const message = `writes stalled while this node was the leader, because ${cause}`;
       alarms.raise('writes_stalled', `${message}; ${writesAdvice}`);

@@ -55,7 +55,7 @@ export interface MembershipChangesOptions {
   readonly leadership: Pick<Leadership, 'isLeader' | 'acquire' | 'transfer'>;
   readonly transport: Pick<Transport, 'isUp' | 'certificatesOf' | 'silentMs'>;
   readonly calls: PeerCalls;
-  readonly followers: Pick<Followers, 'reportOf'>;
+  readonly followers: Pick<Followers, 'reportOf' | 'canAppend'>;
   readonly material: () => Pick<PeerMaterial, 'certificate'>;
   readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs'>;
   readonly log: Pick<Logger, 'info'>;
@@ -98,12 +98,12 @@ export class MembershipChanges {
     return votingNames(this.#options.raft.membership).has(name);
   }
 
-  /** The voters, and which of them are connected. */
+  /** The voters, and which of them are connected and can store entries. */
   get voterStatus(): VoterStatus {
-    const { raft, self } = this.#options;
+    const { raft, self, transport, followers } = this.#options;
     const { voters } = raft.membership;
     const up = voters.filter(
-      (voter) => voter === nodeId(self) || this.#options.transport.isUp(voter),
+      (voter) => voter === nodeId(self) || (transport.isUp(voter) && followers.canAppend(voter)),
     );
     return { voters, up };
   }
@@ -121,8 +121,9 @@ export class MembershipChanges {
 
   /** Why a learner cannot be promoted yet, or undefined. Meaningful only on the leader. */
   promotionBlocker(learner: string): string | undefined {
-    const { raft } = this.#options;
-    if (!this.#options.transport.isUp(learner)) return `${learner} does not respond`;
+    const { raft, transport, followers } = this.#options;
+    if (!transport.isUp(learner)) return `${learner} does not respond`;
+    if (!followers.canAppend(nodeId(learner))) return `${learner} cannot store entries`;
     const match = raft.matchOf(nodeId(learner)) ?? 0;
     // Even a short log may follow a large snapshot, and writes would wait for its transfer.
     if (match === 0) return `${learner} has not confirmed any entry yet`;
@@ -272,16 +273,21 @@ export class MembershipChanges {
 
   /** @throws CodedError `not_leader`, `not_found`, `not_ready` if the quorum would be lost */
   removeAsLeader(name: string): Promise<void> {
+    const { self, followers } = this.#options;
     return this.#records.change((record) => {
-      if (name === this.#options.self) throw ownNodeError(name, 'removes');
+      if (name === self) throw ownNodeError(name, 'removes');
       const next = withoutMember(record, name);
-      const problem = removalProblem(this.voterStatus, name);
+      const { voters, up } = this.voterStatus;
+      const problem = removalProblem({ voters, up }, name);
       if (problem !== undefined) {
         throw new CodedError('not_ready', `removing ${name} would lose the quorum: ${problem}`, {
-          hint: 'Start the unreachable nodes, or admit others first.',
+          hint: 'Start the unreachable nodes and check their disks, or admit others first.',
         });
       }
-      return { changes: [{ kind: 'remove', node: nodeId(name) }], record: next };
+      // A leader that has just taken over, as for this removal, has no reports yet.
+      const heard = up.filter((voter) => voter === self || followers.reportOf(nodeId(voter)));
+      const doubt = removalProblem({ voters, up: heard }, name);
+      return doubt ?? { changes: [{ kind: 'remove', node: nodeId(name) }], record: next };
     });
   }
 
@@ -296,7 +302,7 @@ export class MembershipChanges {
       const problem = promotionProblem(this.voterStatus);
       if (problem !== undefined) {
         throw new CodedError('not_ready', `promoting ${name} would risk the quorum: ${problem}`, {
-          hint: 'Start the unreachable voters, or remove them first: stockade remove NAME',
+          hint: 'Start the unreachable voters and check their disks, or remove them first: stockade remove NAME',
         });
       }
       const promotionBlocker = this.promotionBlocker(name);

@@ -7,7 +7,7 @@ import type { CertificateId } from '#security/tls/deny-list.ts';
 import { deniesMember } from './denied-members.ts';
 import type { DenyTarget } from './membership-records.ts';
 
-/** The voters, and those that are reachable, including the leader. */
+/** The voters, and those that are reachable and can store entries, including the leader. */
 export interface VoterStatus {
   readonly voters: readonly string[];
   readonly up: readonly string[];

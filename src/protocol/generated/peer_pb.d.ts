@@ -165,6 +165,7 @@ export interface NodeReport {
   isFull: boolean;
   applyingMs: number;
   faults: string[];
+  reachedVoters: number;
 }
 
 export declare const NodeReportSchema: Schema<NodeReport>;

@@ -459,6 +459,11 @@ const descriptor = {
            "rule": "repeated",
            "type": "string",
            "id": 5
+          },
+          "reachedVoters": {
+           "type": "uint32",
+           "id": 6,
+           "protoName": "reached_voters"
           }
          }
         },

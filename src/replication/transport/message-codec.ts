@@ -164,10 +164,7 @@ const heartbeatReplyFrom = (message: proto.HeartbeatReply): PeerMessage => ({
   ...(message.report && { report: reportFrom(message.report) }),
 });
 
-const reportFrom = ({ rank, wallMs, isFull, applyingMs, faults }: proto.NodeReport) => ({
-  rank,
-  wallMs,
-  isFull,
-  applyingMs,
-  faults,
-});
+const reportFrom = (report: proto.NodeReport) => {
+  const { rank, wallMs, isFull, applyingMs, faults, reachedVoters } = report;
+  return { rank, wallMs, isFull, applyingMs, faults, reachedVoters };
+};

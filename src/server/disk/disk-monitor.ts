@@ -151,6 +151,12 @@ export class DiskMonitor {
     return !this.isStalled && !this.hasLostFiles && this.#watch.state.level !== 'critical';
   }
 
+  /** For the ranking. */
+  get faults() {
+    const { isFull: diskFull, isLow: diskLow, hasLostFiles: filesMissing } = this;
+    return { logStalled: this.stalledTicks >= stallTicks, diskFull, diskLow, filesMissing };
+  }
+
   /** Why a write is refused, if it is. `frees`: the write can only free space. */
   writeRefusal(frees: boolean): BackendRefusal | undefined {
     if (this.hasLostFiles) return refused('not_ready', lostFilesMessage);

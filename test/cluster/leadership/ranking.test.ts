@@ -25,6 +25,7 @@ const fit: NodeReport = {
   isFull: false,
   applyingMs: 0,
   faults: [],
+  reachedVoters: 0,
 };
 const full: NodeReport = { ...fit, rank: ranks.cannotVote, isFull: true };
 const low: NodeReport = { ...fit, rank: ranks.impaired, faults: ['diskLow'] };
@@ -220,6 +221,34 @@ test('a leader with little disk space also gives way to voters that avoid the le
   assert.equal(outcomeWith(low, avoiding, avoiding, avoiding), 'transfers to c at 2');
 });
 
+test('a voter that only the successor reaches counts towards its quorum', () => {
+  for (const fault of ['logStalled', 'diskLow'] as const) {
+    const { faults, reports, connected, run } = createLeader();
+    reports.delete(c);
+    connected.delete(c);
+    assert.equal(run(), 'stays');
+    faults[fault] = true;
+    assert.equal(run(), 'stays');
+    reports.set(b, { ...fit, reachedVoters: 0b101 });
+    connected.add(c);
+    assert.equal(run(), 'stays', 'one that is connected and silent has a fault of its own');
+    connected.delete(c);
+    assert.equal(run(), 'transfers to b at 2');
+  }
+});
+
+test('a leader that needs a full disk for its quorum gives way to a voter that does not', () => {
+  const { reports, connected, run } = createLeader(['a', 'b', 'c', 'd', 'e']);
+  reports.set(c, full);
+  for (const name of ['d', 'e']) {
+    reports.delete(nodeId(name));
+    connected.delete(name);
+  }
+  assert.equal(run(), 'stays');
+  reports.set(b, { ...fit, reachedVoters: 0b11101 });
+  assert.equal(run(), 'transfers to b at 2');
+});
+
 test('only voters that themselves report a low or full disk can leave no quorum with space', () => {
   const { watch, reports, run } = createLeader(['a', 'b', 'c'], ['d', 'e']);
   const blockingWith = (report: NodeReport | undefined): string => {
@@ -386,9 +415,9 @@ test('a node that gave up keeps its rank until one leader has lasted a minute', 
     for (let count = 0; count < ticks; count++) tick();
     return watch.report.rank;
   };
-  faults.diskFull = true;
+  faults.processStalled = true;
   run();
-  faults.diskFull = false;
+  faults.processStalled = false;
   follow();
   assert.equal(rankAfter(60), ranks.cannotWrite);
   assert.equal(rankAfter(1), ranks.fit);
@@ -401,6 +430,20 @@ test('a node that gave up keeps its rank until one leader has lasted a minute', 
   assert.equal(rankAfter(121), ranks.fit);
   follow();
   assert.equal(rankAfter(1), ranks.fit, 'after a quiet period it is forgotten');
+});
+
+test('a node that gave up for its disk can lead again as soon as the disk recovers', () => {
+  for (const fault of ['logStalled', 'diskFull'] as const) {
+    const { faults, watch, run, follow, tick } = createLeader();
+    faults[fault] = true;
+    assert.equal(run(), 'transfers to b at 2');
+    follow();
+    tick();
+    assert.equal(watch.report.rank, ranks.cannotVote);
+    faults[fault] = false;
+    tick();
+    assert.equal(watch.report.rank, ranks.impaired);
+  }
 });
 
 test('a node that gives up again stays impaired for twice as long each time', () => {

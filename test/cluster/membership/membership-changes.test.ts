@@ -39,6 +39,16 @@ const record: ClusterRecord = {
 const membershipOf = (voters: readonly string[]) =>
   membershipFrom({ voters, votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false });
 
+const report: Report = {
+  rank: 0,
+  wallMs: 0,
+  isFull: false,
+  applyingMs: 0,
+  faults: [],
+  reachedVoters: 0,
+  clockOffsetMs: 0,
+};
+
 /** n1 is the leader of n1, n2 and n3 in term 2. Disk writes complete immediately. */
 const createLeader = (context: TestContext) => {
   assert.ok(self !== undefined && other !== undefined && third !== undefined);
@@ -105,12 +115,15 @@ const createLeader = (context: TestContext) => {
     clock: { monotonicMs: () => time.ms, wallMs: () => Date.now() },
     log: { info: () => undefined },
   };
-  const reports = new Map<string, Report>();
+  const reports = new Map<string, Report>(['n2', 'n3'].map((name) => [name, report]));
   const records = new RecordChanges(options);
   const changes = new MembershipChanges({
     ...options,
     records,
-    followers: { reportOf: (name) => reports.get(name) },
+    followers: {
+      reportOf: (name) => reports.get(name),
+      canAppend: (name) => reports.get(name)?.isFull !== true,
+    },
     leadership: new Leadership({
       ...options,
       ranking: rankingOf(raft),
@@ -186,9 +199,15 @@ test('a node that has stored nothing has not caught up, however short the log is
   assert.equal(changes.promotionBlocker('n3'), 'n3 has not confirmed any entry yet');
 });
 
+test('a node that cannot store entries is not promoted, and is no quorum after a removal', async (context) => {
+  const { changes, reports } = createLeader(context);
+  reports.set('n2', { ...report, isFull: true });
+  assert.equal(changes.promotionBlocker('n2'), 'n2 cannot store entries');
+  await assert.rejects(changes.removeAsLeader('n3'), /removing n3 would lose the quorum/);
+});
+
 test("REV-05 a user's cutoff follows the foremost clock of the voters, where the CA may run", async (context) => {
   const { changes, members, reports, raft, acknowledge } = createLeader(context);
-  const report = { rank: 0, wallMs: 0, isFull: false, applyingMs: 0, faults: [] };
   reports.set('n2', { ...report, clockOffsetMs: 200_000 });
   reports.set('n3', { ...report, clockOffsetMs: -200_000 });
   reports.set('no-voter', { ...report, clockOffsetMs: 1e12 });

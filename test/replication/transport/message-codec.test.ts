@@ -87,6 +87,7 @@ const samples: readonly PeerMessage[] = [
       isFull: true,
       applyingMs: 1500,
       faults: ['diskFull'],
+      reachedVoters: 5,
     },
   },
   { kind: 'timeout-now', ...envelope },

@@ -20,6 +20,8 @@ import { type DiskContents, lastIndexOf, termOn } from '../raft/memory-disk.ts';
 import type { TestNode } from '../raft/test-node.ts';
 import { commandOf } from './workload.ts';
 
+type CheckedNode = Pick<TestNode, 'id' | 'raft' | 'disk'>;
+
 /** A property that did not hold. */
 export class SimulationFailure extends Error {
   override readonly name = 'SimulationFailure';
@@ -42,13 +44,13 @@ export interface Checks {
   /** Terms that had a leader. */
   readonly leaders: ReadonlyMap<Term, NodeId>;
   readonly commitIndex: number;
-  onStart(node: TestNode): void;
+  onStart(node: CheckedNode): void;
   /** Called before a Ready is processed. */
-  onReady(node: TestNode, ready: Ready): void;
-  onSend(node: TestNode, message: Message): void;
-  onApplied(node: TestNode, entry: Entry): void;
+  onReady(node: CheckedNode, ready: Ready): void;
+  onSend(node: CheckedNode, message: Message): void;
+  onApplied(node: CheckedNode, entry: Entry): void;
   /** Called right after a node has processed its Readys. */
-  afterTurn(node: TestNode, turn?: { readonly isMidTurn: boolean }): void;
+  afterTurn(node: CheckedNode, turn?: { readonly isMidTurn: boolean }): void;
   /** Called when a disk's durable contents change. */
   onSynced(id: NodeId, before: HardState, contents: DiskContents): void;
 }
@@ -62,7 +64,7 @@ export const createChecks = (
   beginsWithSnapshot = false,
 ): Checks => {
   const leaders = new Map<Term, NodeId>();
-  const observed = new Map<TestNode, ObservedState>();
+  const observed = new Map<CheckedNode, ObservedState>();
   const entries = new Map<string, { readonly entry: Entry; readonly prevTerm: Term | undefined }>();
   const committedTerms: (Term | undefined)[] = [termZero];
   const committedInTerm: (Term | undefined)[] = [termZero];
@@ -76,7 +78,7 @@ export const createChecks = (
   }
 
   /** Log matching (3.5): an entry is the same everywhere, and so is the one before it. */
-  const checkLogMatching = (node: TestNode, ready: Ready): void => {
+  const checkLogMatching = (node: CheckedNode, ready: Ready): void => {
     let prevTerm =
       ready.snapshot?.term ??
       (ready.entries[0] === undefined
@@ -99,7 +101,7 @@ export const createChecks = (
   };
 
   /** Leader append-only (3.6.2) and the Ready contract. */
-  const checkReady = (node: TestNode, ready: Ready): void => {
+  const checkReady = (node: CheckedNode, ready: Ready): void => {
     const { role } = ready.softState;
     check(
       !beginsWithSnapshot || ready.entries[0]?.index !== 1,
@@ -127,7 +129,7 @@ export const createChecks = (
   };
 
   /** Commit never passes what a quorum has on disk (3.5, 10.2.1); only leaders commit first. */
-  const checkNewCommit = (node: TestNode, before: ObservedState): void => {
+  const checkNewCommit = (node: CheckedNode, before: ObservedState): void => {
     const { raft, disk } = node;
     check(
       // A removed leader commits its removal and steps down in one turn.
@@ -154,7 +156,7 @@ export const createChecks = (
   };
 
   /** Leader completeness (3.6.3): a leader has every committed entry. */
-  const checkNewLeader = (node: TestNode): void => {
+  const checkNewLeader = (node: CheckedNode): void => {
     const { term } = node.raft.softState;
     const other = leaders.get(term);
     check(
@@ -177,7 +179,7 @@ export const createChecks = (
     );
   };
 
-  const checkCommit = (node: TestNode, before: ObservedState, isMidTurn: boolean): void => {
+  const checkCommit = (node: CheckedNode, before: ObservedState, isMidTurn: boolean): void => {
     const { raft, disk } = node;
     check(raft.commitIndex >= before.commitIndex, `the commit index of ${node.id} decreased`);
     if (raft.commitIndex > commitIndex) checkNewCommit(node, before);
@@ -192,7 +194,7 @@ export const createChecks = (
   };
 
   /** The state that a message depends on must be durable before it is sent (3.8). */
-  const checkDurable = (node: TestNode, message: Message): void => {
+  const checkDurable = (node: CheckedNode, message: Message): void => {
     const { durable } = node.disk;
     const { term, votedFor } = durable.hardState;
     const requireDurable = (condition: boolean, dependency: string): void =>

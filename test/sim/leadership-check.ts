@@ -112,12 +112,6 @@ const problemOf = (
   const isSameOnAll = faulty.size === voters.length && faults.every(isLike(faults[0]));
   const changes = `the leader changes at ${changesAt.map(Math.round).join(', ')} s`;
 
-  const lateChanges = changesAt.filter((at) => at > settleSeconds).length;
-  // Without a fit quorum, a faulty leader needs the vote of a faulty node, which counts as unable
-  // to vote for up to a minute. Its one move to a fit voter may therefore come late.
-  const lastMove = !isQuorumFit && leader !== undefined && !faulty.has(leader) ? 1 : 0;
-  if (lateChanges > Math.max(lastMove, lateChangesMax(observation, faults, voters)))
-    return `the leadership does not settle: ${changes}`;
   if (isSameOnAll && readPause > readPauseSecondsMax)
     return `reads have no leader for ${Math.round(readPause)} s`;
   if (isSameOnAll && hidden.length === 0 && changesAt.length > 0) return `needlessly, ${changes}`;
@@ -132,25 +126,16 @@ const problemOf = (
 
   if (writePause > writePauseSecondsMax * Math.max(1, hidden.length))
     return `writes stop for ${Math.round(writePause)} s`;
+  const lateChanges = changesAt.filter((at) => at > settleSeconds).length;
+  if (lateChanges > lateChangesMax(faults)) return `the leadership does not settle: ${changes}`;
   const changesMax = faulty.has(firstLeader) ? faulty.size : 0;
   if (changesAt.length > changesMax) return `needlessly, ${changes}`;
   return shown.some(({ node }) => node === leader) ? `${leader} stays the leader` : undefined;
 };
 
-/**
- * While writes go on, only a hidden fault may move the leadership again, once a minute. While none
- * succeeds, the voters search once a minute for one that can write, until those that have given up
- * leave no quorum. A cluster with a fit quorum never gets that far: see `writePauseSecondsMax`.
- */
-const lateChangesMax = (
-  { writePause }: Observation,
-  faults: readonly SlowFault[],
-  voters: readonly NodeId[],
-): number => {
-  const minutes = Math.floor(secondsToObserve(faults) / 60);
-  if (writePause > 60) return minutes * Math.max(1, voters.length - 2);
-  return faults.some(isHidden) ? minutes : 0;
-};
+/** Only a hidden fault may move the leadership again, once a minute. */
+const lateChangesMax = (faults: readonly SlowFault[]): number =>
+  faults.some(isHidden) ? Math.floor(secondsToObserve(faults) / 60) : 0;
 
 const secondsToObserve = (faults: readonly SlowFault[]): number =>
   faults.some(isHidden) ? observedSecondsIfHidden : observedSeconds;

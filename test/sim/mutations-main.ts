@@ -45,8 +45,8 @@ const testsIn = (...files: readonly string[]): Check => ({
   failure: /^ *not ok \d+ - (.*)\n[\s\S]*?^ +\.\.\.\n/m,
 });
 
-const simulatorWith = (seeds: string): Check => ({
-  parameters: ['test/sim/sim-main.ts', '--seeds', seeds],
+const simulatorWith = (...options: readonly string[]): Check => ({
+  parameters: ['test/sim/sim-main.ts', ...options],
   failure: /^(seed \d+ failed: .*)\n/m,
 });
 
@@ -57,10 +57,15 @@ const transportTests = testsIn(
   'replication/transport/{calls,frame-link,hostile-peers,snapshots,links}',
 );
 
-const testsOf = ({ file }: Mutation): Check => {
+/** Undefined for a bug that the simulator must find by itself. */
+const testsOf = ({ file }: Mutation): Check | undefined => {
   if (file.startsWith('raft/')) return raftTests;
+  if (/^(cluster|server)\//.test(file)) return undefined;
   return file.startsWith('replication/raft-log/') ? logTests : transportTests;
 };
+
+/** A life of a cluster takes longer than a run of Raft, so its seeds are limited by time. */
+const clusterSeeds = ['--seeds', '1000000', '--seconds', '120'];
 
 /** Ends the program at its first failure. */
 const run = async (copy: string, { parameters, failure }: Check): Promise<Outcome> => {
@@ -107,14 +112,17 @@ const tryMutation = async (copy: string, mutation: Mutation): Promise<Outcome> =
   }
   writeFileSync(path, parts.join(mutation.replace));
   const tests = testsOf(mutation);
-  let outcome = await run(copy, tests);
-  if (outcome.kind === 'survived' && tests !== transportTests) {
-    outcome = await run(copy, simulatorWith(values.seeds));
+  const mode = tests === undefined ? ['--cluster'] : [];
+  const seeds = tests === undefined ? clusterSeeds : ['--seeds', values.seeds];
+  let outcome = tests && (await run(copy, tests));
+  if (outcome === undefined || (outcome.kind === 'survived' && tests !== transportTests)) {
+    outcome = await run(copy, simulatorWith(...mode, ...seeds));
   }
   writeFileSync(path, source);
-  // Only the seeds that ran need to pass without the mutation. All would take a minute.
-  const lastSeed = /^seed (\d+)/.exec(outcome.detail)?.[1];
-  if (lastSeed !== undefined) await requirePass(copy, simulatorWith(lastSeed));
+  // Only the seed that failed needs to pass without the mutation.
+  const seed = /^seed (\d+)/.exec(outcome.detail)?.[1];
+  if (seed !== undefined)
+    await requirePass(copy, simulatorWith(...mode, '--from', seed, '--seeds', '1'));
   return outcome;
 };
 
@@ -131,7 +139,8 @@ try {
   symlinkSync(join(root, 'node_modules'), join(copy, 'node_modules'));
 
   process.stdout.write('running the tests without a mutation ...\n');
-  for (const tests of new Set(selected.map(testsOf))) await requirePass(copy, tests);
+  for (const tests of new Set(selected.flatMap((one) => testsOf(one) ?? [])))
+    await requirePass(copy, tests);
 
   const missed: string[] = [];
   for (const [at, mutation] of selected.entries()) {

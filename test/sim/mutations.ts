@@ -1,6 +1,7 @@
-// Deliberate bugs in the Raft core, the log and the transport. Each must be caught by a unit test,
-// a golden transcript or the simulator. `npm run test:mutants` runs them.
+// Deliberate bugs in the Raft core, the log, the transport and the code around them. Each must be
+// caught by a unit test, a golden transcript or the simulator. `npm run test:mutants` runs them.
 
+import { clusterMutations } from '#test/sim/mutations/cluster.ts';
 import { electionMutations } from '#test/sim/mutations/elections.ts';
 import { logMutations } from '#test/sim/mutations/log.ts';
 import type { Mutation } from '#test/sim/mutations/mutation.ts';
@@ -12,4 +13,5 @@ export const mutations: readonly Mutation[] = [
   ...replicationMutations,
   ...logMutations,
   ...transportMutations,
+  ...clusterMutations,
 ];

@@ -1,10 +1,10 @@
 // A short simulator run.
 
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
 import { nodeId } from '#raft/types.ts';
 import { isFullSize } from '#test/support/full-size.ts';
+import { commitSeed } from './commit-seed.ts';
 import type { ChooseFaults } from './leadership-check.ts';
 import { runSeed } from './simulation.ts';
 import type { FaultKind } from './slow-faults.ts';
@@ -83,19 +83,6 @@ test('a cluster that begins with a snapshot stays safe and recovers', () => {
     }
   }
 });
-
-/** The first seed, derived from the commit hash. Fixed outside a checkout. */
-const commitSeed = (): number => {
-  try {
-    const hash = execFileSync('git', ['rev-parse', 'HEAD'], {
-      encoding: 'utf8',
-      stdio: ['ignore', 'pipe', 'ignore'],
-    });
-    return 1_000_000 + Number.parseInt(hash.slice(0, 8), 16);
-  } catch {
-    return 1_000_000;
-  }
-};
 
 test(`the cluster stays safe and recovers for ${commitSeedCount} seeds derived from the commit`, (t) => {
   const first = commitSeed();

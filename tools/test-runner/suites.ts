@@ -22,6 +22,7 @@ const systemTests = [
   'e2e/',
   'http/malformed-requests',
   'replication/raft-log/power-cut',
+  'sim/cluster/',
   'sim/simulation',
 ];
 

@@ -15,7 +15,7 @@ import type { WriterUsage } from '#db/workers/writer/watchdog.ts';
 import { onResult, type WriterProcess } from '#db/workers/writer/writer-process.ts';
 import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import type { HeldBegin, RefusedRequest } from '#db/writer/writer.ts';
-import { prefixOfStep } from '#protocol/bulk-step.ts';
+import { partOfStep } from '#protocol/bulk-step.ts';
 import { decodeCommand, decodeCommandHeader, encodeCommand } from '#protocol/command-codec.ts';
 import { commandKindOf } from '#protocol/command-kind.ts';
 import {
@@ -277,10 +277,9 @@ export class WritePath implements SequencedWriter {
       if (result.kind === 'ran' && !result.onlyReads) {
         // The command is a view of a larger chunk from the pipe. Without a copy, that whole chunk
         // would stay in memory until the transaction ends.
-        const { stoppedAfter } = result;
-        const ran = stoppedAfter === undefined ? command : prefixOfStep(command, stoppedAfter);
-        held.steps.push(Buffer.from(ran));
-        held.stepBytes += ran.length;
+        const logged = result.logged === undefined ? command : partOfStep(command, result.logged);
+        held.steps.push(Buffer.from(logged));
+        held.stepBytes += logged.length;
       }
       if (held.stepBytes > payloadBytesMax) {
         // An honest writer refuses the step that exceeds the limit.

@@ -2,7 +2,7 @@
 // At the commit, those that did more than read become one command, which followers run at once.
 
 import { payloadBytesMax } from '#base/limits.ts';
-import { prefixOfStep } from '#protocol/bulk-step.ts';
+import { partOfStep } from '#protocol/bulk-step.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { type TransactionCommit, transactionCommandOf } from '#protocol/entry-data.ts';
@@ -50,34 +50,61 @@ export class InteractiveTransaction {
     const { schemaIndex } = position;
     if (command.schemaIndex !== schemaIndex) return { kind: 'stale', schemaIndex };
     const parsed = parseCommand(command, runner.texts, this.#statements);
+    if (isBulk === true) return this.#bulkStep(encoded, command, parsed, render);
     if (parsed.statements.every(isRead)) {
       const reads = parseCommand(command, runner.texts, firstReadNumber + this.#reads);
       this.#reads += reads.statements.length;
-      return this.#stepResult(this.#currentSession().read(reads, render, isBulk), true);
+      return this.#stepResult(this.#currentSession().read(reads, render), true);
     }
     if (this.#bytes + encoded.length > payloadBytesMax) return tooLarge;
-    let result = this.#currentSession().run(parsed, render, isBulk);
-    while (result.ending === 'keys-conflict') {
-      const keys = nextEnforcement[this.#currentSession().keys];
-      if (keys === undefined) return mixedForeignKeys;
-      const replayed = this.#startOver(keys);
-      if (replayed === 'rolled-back') return mixedForeignKeys;
-      if (replayed === 'finished') result = this.#currentSession().run(parsed, render, isBulk);
-    }
-    const { stoppedAt } = result;
-    if (stoppedAt === undefined) {
-      this.#keep(encoded, parsed);
-      return this.#stepResult(result, false);
-    }
-    const stoppedAfter = command.statements.indexOf(stoppedAt.element);
-    const statements = parsed.statements.slice(0, parsed.statements.indexOf(stoppedAt));
-    this.#keep(prefixOfStep(encoded, stoppedAfter), { ...parsed, statements });
-    return this.#stepResult(result, false, stoppedAfter);
+    const result = this.#run(parsed, render, false);
+    if (result === undefined) return mixedForeignKeys;
+    this.#keep(encoded, parsed);
+    return this.#stepResult(result, false);
   }
 
   /** Ends the session, and makes it the next entry. `command` is from {@link commandOf}. */
   finish(entry: EntryId, proposal: Proposal, command: Command): Executed {
     return this.#machine.closeSession(entry, proposal, command, this.#currentSession());
+  }
+
+  /** See protocol/bulk-step.ts. Its writes get the numbers that they will have in the entry. */
+  #bulkStep(
+    encoded: Uint8Array,
+    command: Command,
+    parsed: ParsedCommand,
+    render: number,
+  ): StepResult {
+    let nextNumber = this.#statements;
+    const statements = parsed.statements.map((single) =>
+      isRead(single) && single.at === 0 && single.last
+        ? { ...single, number: firstReadNumber + this.#reads++, isUnlogged: true }
+        : { ...single, number: nextNumber++ },
+    );
+    const result = this.#run({ ...parsed, statements }, render, true);
+    if (result === undefined) return mixedForeignKeys;
+    const writes = statements.slice(0, result.stoppedAt).filter((one) => !('isUnlogged' in one));
+    if (writes.length === 0) return this.#stepResult(result, true);
+    const elements = new Set(writes.map(({ element }) => element));
+    const logged =
+      elements.size === command.statements.length
+        ? undefined
+        : command.statements.flatMap((element, at) => (elements.has(element) ? [at] : []));
+    this.#keep(logged ? partOfStep(encoded, logged) : encoded, { ...parsed, statements: writes });
+    return this.#bytes > payloadBytesMax ? tooLarge : this.#stepResult(result, false, logged);
+  }
+
+  /** Undefined if no way to enforce foreign keys suits all steps so far. */
+  #run(parsed: ParsedCommand, render: number, isBulk: boolean): SessionResult | undefined {
+    let result = this.#currentSession().run(parsed, render, isBulk);
+    while (result.ending === 'keys-conflict') {
+      const keys = nextEnforcement[this.#currentSession().keys];
+      if (keys === undefined) return undefined;
+      const replayed = this.#startOver(keys);
+      if (replayed === 'rolled-back') return undefined;
+      if (replayed === 'finished') result = this.#currentSession().run(parsed, render, isBulk);
+    }
+    return result;
   }
 
   #keep(encoded: Uint8Array, parsed: ParsedCommand): void {
@@ -115,7 +142,7 @@ export class InteractiveTransaction {
   #stepResult(
     { ending, texts, failure, costs = [] }: SessionResult,
     onlyReads: boolean,
-    stoppedAfter?: number,
+    logged?: readonly number[],
   ): StepResult {
     return {
       kind: 'ran',
@@ -123,7 +150,7 @@ export class InteractiveTransaction {
       failed: failure !== undefined,
       rolledBack: ending === 'rolled-back',
       onlyReads,
-      stoppedAfter,
+      logged,
       schemaPrefix: this.#currentSession().prefix,
       costs,
     };

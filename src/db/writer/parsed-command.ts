@@ -25,6 +25,8 @@ export interface SingleStatement {
   readonly number: number;
   /** It is the last of its text, so its result is the element's. */
   readonly last: boolean;
+  /** A read in a bulk step. It is left out of the entry, and so must leave no trace. */
+  readonly isUnlogged?: boolean;
 }
 
 /** Parses a command whose first statement has the number `firstNumber`. */

@@ -67,8 +67,8 @@ export const step = kinds([
     rolledBack: flag,
     /** The step changed nothing, and is left out of the entry. */
     onlyReads: flag,
-    /** Set if a bulk step has stopped early: how many of its statements ran. */
-    stoppedAfter: maybe(count({ minimum: 1 })),
+    /** The positions of the statements of a bulk step that belong in the entry, unless all do. */
+    logged: maybe(Type.Array(count())),
     /** For the authorizer; see schema-prefix.ts. */
     schemaPrefix: texts,
     costs: costsSchema,

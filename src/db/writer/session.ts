@@ -63,8 +63,8 @@ export interface SessionResult {
   readonly failure: string | undefined;
   /** Absent in a replay. */
   readonly costs?: readonly StatementCost[] | undefined;
-  /** The first statement that did not run, if a bulk step has stopped early. */
-  readonly stoppedAt?: SingleStatement | undefined;
+  /** The position of the first statement that did not run, if a bulk step has stopped early. */
+  readonly stoppedAt?: number | undefined;
 }
 
 export const noResults: SessionResult = { ending: 'finished', texts: [], failure: undefined };
@@ -235,16 +235,24 @@ export class Session {
     let nextText = 0;
     let ending: SessionResult['ending'] = 'finished';
     const bulk = isBulk ? new BulkLimit() : undefined;
-    let stoppedAt: SingleStatement | undefined;
+    let stoppedAt: number | undefined;
     let at = -1;
     for (const single of statements) {
       if (++at < nextText) continue;
       if (this.#stopsBefore(single, texts, bulk)) {
-        stoppedAt = single;
+        stoppedAt = at;
         break;
       }
       const hadLevels = this.#savepoints.hasUserLevels;
       cost = costOf(meter, single, cost);
+      if (single.isUnlogged === true) {
+        const outcome = this.#runRead(single, render);
+        addOutcome(cost, outcome);
+        texts.push(outcome.text);
+        if (this.#transactions.open) continue;
+        ending = 'rolled-back';
+        break;
+      }
       const outcome = this.#runStatement(single, render);
       if (outcome === keysConflict) return { ending: keysConflict, texts, failure };
       addOutcome(cost, outcome);
@@ -275,17 +283,15 @@ export class Session {
   }
 
   /** Executes a read-only step. It leaves no trace in the session. */
-  read(command: ParsedCommand, render: number, isBulk = false): SessionResult {
+  read(command: ParsedCommand, render: number): SessionResult {
     this.#runner.startCommand(command, true);
     const texts: string[] = [];
     let failure: string | undefined;
     let failed: SingleStatement | undefined;
     const meter = this.#runner.newMeter();
     let cost: StatementCost | undefined;
-    const bulk = isBulk ? new BulkLimit() : undefined;
     for (const single of command.statements) {
       if (single.element === failed?.element) continue;
-      if (this.#stopsBefore(single, texts, bulk)) break;
       cost = costOf(meter, single, cost);
       const outcome = this.#runRead(single, render);
       addOutcome(cost, outcome);

@@ -22,6 +22,8 @@ const schema = [
   // Without it, SQLite keeps last_insert_rowid() after an orphan; see sqlite-differences.md.
   'CREATE TRIGGER idle AFTER INSERT ON child BEGIN SELECT 1; END',
   'CREATE TABLE log(k)',
+  // Only the replicas are compared in it. Its values depend on the numbers of the statements.
+  'CREATE TABLE dice(value)',
   `CREATE TRIGGER logged AFTER INSERT ON t BEGIN
      INSERT INTO log VALUES (new.k); SELECT RAISE(FAIL, 'unlucky') WHERE new.v = 7; END`,
 ];
@@ -32,6 +34,7 @@ const dumps = [
 
 const denied = 'SELECT * FROM _stockade_values WHERE 0 < ? + ?';
 const dataTexts = [
+  'INSERT INTO dice VALUES (random() % 1000 + ? + ?)',
   'INSERT INTO t(k, v) VALUES (?, ?)',
   'INSERT INTO t(k, v) VALUES (?, ?) RETURNING id, k',
   'INSERT OR IGNORE INTO t(k, v) VALUES (?, ?)',

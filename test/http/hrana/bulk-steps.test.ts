@@ -55,10 +55,11 @@ test('through a follower, a batch costs one call for hundreds of statements', as
   assert.equal(await db.value('SELECT count(*) FROM t'), String(texts.length));
 });
 
-test('only the statements that ran are logged and counted', async (context) => {
+test('only the writes that ran are logged and counted', async (context) => {
   const { leader, db } = await open(context);
-  const results = await db.send(chain([insert(1), insert(1), 'DELETE FROM t WHERE id = 77']));
-  assert.deepEqual(outcomesOf(results), ['ok', 'SQLITE_CONSTRAINT', 'skipped']);
+  const texts = [ids, insert(1), ids, insert(1), 'DELETE FROM t WHERE id = 77'];
+  const outcomes = outcomesOf(await db.send(chain(texts)));
+  assert.deepEqual(outcomes, ['ok', 'ok', 'ok', 'SQLITE_CONSTRAINT', 'skipped']);
   assert.equal(await db.run('COMMIT'), 'ok');
   const { command } = decodeProposal(leader.backend.lastEntry);
   const steps = decodeCommand(command).interactive?.steps?.map(decodeCommand);

@@ -117,7 +117,7 @@ export const writerChecks: ChildChecks<WriterService, WriterEvents> = {
         return fitsCommand(result, executedFirst[commandKindOf(request.command)]);
       }),
     stepHeld: (result, { isBulk }) =>
-      isBulk === true || result.kind !== 'ran' || result.stoppedAfter === undefined,
+      isBulk === true || result.kind !== 'ran' || result.logged === undefined,
     finishHeld: (result) => fitsCommand(result, true),
   },
   calls: {

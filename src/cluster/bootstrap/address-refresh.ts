@@ -50,7 +50,8 @@ export class AddressRefresh {
   /** Responds to the introduction of a node that looks for its cluster or for a member. */
   respond(contact: Contact): Introduction {
     const refusal = this.#checkMember(contact);
-    const needsSeeds = refusal === undefined && contact.introduction.stage === 'forming';
+    // A node that is refused here may be accepted by a denied one, and must not trust that.
+    const needsSeeds = refusal?.code !== 'removed' && contact.introduction.stage === 'forming';
     const seen = needsSeeds ? listVoters(this.#context.members.trusted) : [];
     return { ...this.#introduction(refusal), seen };
   }

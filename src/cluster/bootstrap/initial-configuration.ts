@@ -116,12 +116,13 @@ const checkExistingCluster = (
   others: readonly LocatedContact[],
 ): Decision | undefined => {
   const members = others.filter(({ introduction }) => introduction.stage === 'member');
-  const accepting = members.filter(({ introduction }) => introduction.nonMemberReason === '');
-  const [acceptingMember] = accepting;
+  const acceptingMember = members.find(({ introduction }) => introduction.nonMemberReason === '');
   if (acceptingMember !== undefined) {
-    const seeds = seedsOf(others, accepting).filter(({ name }) => name !== self.name);
+    const seeds = seedsOf(others, members).filter(({ name }) => name !== self.name);
     if (seeds.length === 0)
-      return wait('the members agree on no voter that this node may trust; stop any denied node');
+      return wait(
+        'the members agree on no voter that this node may trust; stop any denied or removed node',
+      );
     return { kind: 'follow', by: acceptingMember.name, seeds };
   }
   const [member] = members;
@@ -134,8 +135,10 @@ const checkExistingCluster = (
 
 /**
  * The voters that all these members list. A denied node still responds, and lists itself, but the
- * others leave it out. A voter that is unreachable just now counts, because it may need this
- * node's vote before any leader has sent the cluster record. Without a list, all that responded.
+ * others leave it out. The lists of members that refuse this node count too, because a denied node
+ * can accept it before it is admitted. A voter that is unreachable just now stays, because it may
+ * need this node's vote before any leader has sent the cluster record. Without a list, all nodes
+ * that responded.
  */
 const seedsOf = (
   others: readonly Contact[],
@@ -146,8 +149,10 @@ const seedsOf = (
   const [first = reached, ...rest] = lists.filter((list) => list.length > 0);
   const isSame = (voter: InitialMember) => (other: InitialMember) =>
     other.name === voter.name && other.storeId === voter.storeId;
+  const isListed = (voter: InitialMember) => (list: readonly InitialMember[]) =>
+    list.find(isSame(voter))?.keyPin === voter.keyPin;
   return first
-    .filter((voter) => isNodeName(voter.name) && rest.every((list) => list.some(isSame(voter))))
+    .filter((voter) => isNodeName(voter.name) && rest.every(isListed(voter)))
     .map((voter) => ({ ...voter, ...reached.find(isSame(voter)), keyPin: voter.keyPin }));
 };
 

@@ -53,7 +53,7 @@ const introductionMessage = Type.Object({
   startsFromBackup: Type.Optional(Type.Boolean()),
   /**
    * The nodes that the sender has contacted, including itself. A member instead lists its voters,
-   * if the receiver is a member that is still bootstrapping.
+   * if the receiver is still bootstrapping and has not been removed.
    */
   seen: Type.Immutable(Type.Array(initialMember, { maxItems: listedNodesMax })),
   /** Why the sender cannot bootstrap, or empty. */

@@ -252,7 +252,18 @@ test('a new node does not trust a denied voter that responds, whatever that one 
       assert.deepEqual('seeds' in decision && decision.seeds, [1, 2].map(initialMember));
     }
   }
-  assert.match(reasonOf(viewOf(4, [listing(3, 3, 4), honest])), /^wait: .* stop any denied node/);
+  assert.match(reasonOf(viewOf(4, [listing(3, 3, 4), honest])), /^wait: .* stop any denied/);
+});
+
+test('a denied voter gains no trust by accepting a node that the others refuse, or by listing other keys', () => {
+  const [one, two] = [initialMember(1), initialMember(2)];
+  const seedsWith = (seen: readonly InitialMember[], nonMemberReason: string) => {
+    const honest = contact(1, { stage: 'member', seen: [one, two], nonMemberReason });
+    const decision = decide(viewOf(4, [contact(3, { stage: 'member', seen }), honest]));
+    return 'seeds' in decision && decision.seeds;
+  };
+  assert.deepEqual(seedsWith(three, 'n4 is not in the cluster record'), [one, two]);
+  assert.deepEqual(seedsWith([one, { ...two, keyPin: 'a stolen key' }], ''), [one]);
 });
 
 test('if the creator returns with another disk, every node names the steps to take', () => {

@@ -5,8 +5,9 @@ import { X509Certificate } from 'node:crypto';
 import { copyFileSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { systemFiles } from '#base/io/file-system.ts';
+import { exchangeOverTls } from '#cluster/bootstrap/introduction-exchange.ts';
 import { seedsFileName } from '#config/data-directory/identity-file.ts';
-import { readMemberList } from '#config/data-directory/node-files.ts';
+import { readDirectoryIdentity, readMemberList } from '#config/data-directory/node-files.ts';
 import { prepareEmptyCluster, runThree, startAdmit, startJoin } from '#test/harness/join.ts';
 import { eventually } from '#test/harness/wait.ts';
 import { certsProgram } from '#test/support/programs.ts';
@@ -39,4 +40,37 @@ test('a joining node trusts a voter with a newer certificate, but no stopped one
   await startJoin(n4, tokens[0] ?? '', ['--no-start']).expectExit();
   const seeds = readMemberList(n4.data, seedsFileName, systemFiles)?.map(({ name }) => name);
   assert.deepEqual(seeds, ['n1', 'n2', 'n4']);
+
+  // A node that the member refuses gets the list too, or it would believe a denied one.
+  const read = (name: string) => readFileSync(n4.pathOf(`certs/${name}`), 'utf8');
+  const exchange = exchangeOverTls({
+    cluster: readDirectoryIdentity(n4.data, systemFiles).cluster,
+    material: () => ({
+      certificate: read('peer.crt'),
+      key: read('peer.key'),
+      ca: read('peer-ca.crt'),
+    }),
+  });
+  const response = await exchange(
+    { host: '127.0.0.1', port: Number(n2.peerAddress.split(':').at(-1)) },
+    {
+      storeId: 'f'.repeat(32),
+      peerAddress: n4.peerAddress,
+      apiUrl: 'https://localhost:4001',
+      run: 'with an empty disk',
+      stage: 'forming',
+      expect: 3,
+      seen: [],
+      obstacle: '',
+      commitment: '',
+      proposal: '',
+      commitRequest: '',
+      nonMemberReason: '',
+    },
+  );
+  if (typeof response === 'string') assert.fail(response);
+  const { nonMemberReason, seen } = response.introduction;
+  assert.notEqual(nonMemberReason, '');
+  const others = seen.map(({ name }) => name).filter((name) => name !== 'n4');
+  assert.deepEqual(others, ['n1', 'n2']);
 });

@@ -53,7 +53,7 @@ export const ensureFile = (path: string, files: FileSystem): void => {
 
 const foreignDirectoryError = (path: string, problem: string): CodedError =>
   new CodedError('data_directory_foreign', `${path} ${problem}`, {
-    hint: 'check that this is the data directory; if so, see "A damaged database" in docs/guides/recovery.md',
+    hint: 'check that this is the data directory; if so, see "A damaged database" in docs/guides/recovery.md. If the node still runs, do not stop it, and see "Files were deleted" there',
   });
 
 /** The generation in use. @throws CodedError `data_directory_foreign` when CURRENT names none */

@@ -19,7 +19,7 @@ export interface MissingFilesOptions {
 }
 
 const advice =
-  'First save the data with "stockade backup FILE", and restart no node before that: open files may be the only copy. Then see "Files were deleted" in docs/guides/recovery.md';
+  'First save the data with "stockade backup FILE", on a node that still has its database, and restart no node before that: open files may be the only copy. Then see "Files were deleted" in docs/guides/recovery.md';
 
 export class MissingFiles {
   readonly #options: MissingFilesOptions;

@@ -59,6 +59,22 @@ def test_a_fork_with_the_id_of_its_parent_uses_no_socket_of_that(db, monkeypatch
     assert db.execute("SELECT 3").fetchone() == (3,)
 
 
+@pytest.mark.parametrize("ending", ["commit", "rollback"])
+def test_a_fork_cannot_continue_or_end_the_transaction_of_its_parent(db, ending):
+    def in_child():
+        for call in db.commit, lambda: db.execute(INSERT, ["child"]):
+            with pytest.raises(sqlite3.ProgrammingError, match="fork"):
+                call()
+        db.rollback()
+        assert db.execute("SELECT count(*) FROM t").fetchone() == (0,)
+
+    db.execute(INSERT, [1])
+    assert exit_code_of_fork(in_child) == 0
+    db.execute(INSERT, [2])
+    getattr(db, ending)()
+    assert values_in(db) == ([1, 2] if ending == "commit" else [])
+
+
 def test_twenty_clients_behind_a_transaction_learn_that_nothing_was_changed(db, connect):
     clients = [connect(timeout=3, check_same_thread=False) for _ in range(20)]
     for client in clients[::2]:

@@ -16,7 +16,6 @@ from .credentials import Credentials, Path
 from .cursor import LEGACY_TRANSACTION_CONTROL, Cursor
 from .errors import RetryableError, partly_applied
 from .functions import Kind, Registrations
-from .process import process_identity
 from .session import Session
 from .statement import Parameters, statement_from
 
@@ -121,7 +120,7 @@ class Connection:
         self.autocommit = autocommit
         # A transaction that is forgotten would keep other writes waiting. No request can be made
         # while the interpreter exits.
-        weakref.finalize(self, _close_in, process_identity(), self._session).atexit = False
+        weakref.finalize(self, self._session.close).atexit = False
 
     if not TYPE_CHECKING:
 
@@ -317,9 +316,3 @@ def _with_factory(default: Callable[_Arguments, Connection]) -> Callable[_Argume
 
 
 connect = _with_factory(Connection)
-
-
-def _close_in(process: object, session: Session) -> None:
-    """A forked process must not end the transaction of its parent."""
-    if process == process_identity():
-        session.close()

@@ -22,6 +22,7 @@ from .errors import (
     outcome_unknown,
     transaction_closed,
 )
+from .process import process_identity
 from .statement import Json, Statement
 
 #: If a rollback takes longer, the leader ends the transaction by itself.
@@ -49,6 +50,9 @@ class _Transaction:
     begin: str
     #: None until the server has opened the transaction.
     baton: str | None = None
+    #: The process that has sent BEGIN. If a fork committed with its copy of the baton, this process
+    #: would hear that nothing was committed.
+    owner: object = None
     #: Outermost first. After BEGIN the first is None, so that no RELEASE commits.
     savepoints: list[str | None] = field(default_factory=list)
     has_written: bool = False
@@ -126,7 +130,7 @@ class Session:
         """Never fails: without its baton, the transaction can never be committed."""
         transaction = self._transaction
         self._end()
-        if transaction is not None and transaction.baton:
+        if transaction and transaction.baton and transaction.owner == process_identity():
             purpose: Purpose = "abort" if transaction.failure else "rollback"
             pipeline = {"baton": transaction.baton, "requests": [_CLOSE]}
             with contextlib.suppress(sqlite3.Error):
@@ -217,6 +221,7 @@ class Session:
             # BEGIN has a result if it has succeeded.
             is_open = "error" not in batch and _batch_of(batch)["step_results"][len(opening) - 1]
             transaction.baton = response["baton"] if is_open else None
+            transaction.owner = process_identity()
         try:
             results = self._results_of(batch)[-len(steps) :]
         except sqlite3.Error as error:
@@ -235,6 +240,11 @@ class Session:
         self, transaction: _Transaction, purpose: Purpose, requests: list[Json]
     ) -> list[Json]:
         """Sends a request of an open transaction, which is lost unless that succeeds."""
+        if transaction.owner != process_identity():
+            raise sqlite3.ProgrammingError(
+                "The transaction was open at a fork, and belongs to the parent process; "
+                "commit before the fork, or use a new connection in the child"
+            )
         if transaction.failure is not None:
             raise transaction.failure.with_traceback(None)
         # This remains after an exception such as KeyboardInterrupt.

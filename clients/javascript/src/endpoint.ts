@@ -100,6 +100,17 @@ class Pool extends Agent {
   }
 }
 
+/**
+ * A server has answered without proving its identity, so a library has dropped the options of TLS.
+ * Probes have no token, and meet this first.
+ */
+const unverified = ({ origin }: URL): Loss => ({
+  kind: 'loss',
+  wasSent: true,
+  isTlsFailure: true,
+  reason: `${origin}: its certificate was not verified, perhaps because a library intercepts HTTP`,
+});
+
 /** One request in progress. */
 export class Exchange {
   /** Never rejects. */
@@ -120,6 +131,12 @@ export class Exchange {
       const lose = (error: Error): void => resolve(this.#lossOf(error));
       outgoing.on('error', lose);
       outgoing.once('response', (response) => {
+        response.on('error', lose);
+        if (!this.wasSent) {
+          resolve(unverified(url));
+          outgoing.destroy();
+          return;
+        }
         const { statusCode: status = 0, headers } = response;
         const chunks: Buffer[] = [];
         let bytesLeft = body === undefined ? probeBytesMax : Infinity;
@@ -128,7 +145,6 @@ export class Exchange {
           if (bytesLeft >= 0) chunks.push(chunk);
           else void this.abandon('the response is too long');
         });
-        response.on('error', lose);
         response.once('end', () =>
           resolve({ kind: 'reply', status, headers, body: Buffer.concat(chunks) }),
         );

@@ -25,7 +25,8 @@ interface Wrapper {
  * `TRANSACTION_TIMEOUT`, `SQLITE_BUSY` or `UNREACHABLE`. It recognizes these in the errors of
  * `@libsql/client`, Drizzle, Kysely and Prisma.
  *
- * @param transaction must run one whole transaction. Whatever else it does may happen again.
+ * @param transaction must run one whole transaction, and end with its commit. An error after the
+ *   commit could run the transaction again.
  * @param attempts how often it is called at most
  * @throws any other error at once, or that of the last attempt
  *

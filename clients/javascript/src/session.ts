@@ -1,11 +1,11 @@
 // What the calls of one connection share: the way to the cluster, the login, and what makes a
 // repeat safe. docs/reference/libsql.md describes keys and marks.
 
-import { randomBytes } from 'node:crypto';
 import type { Credential, Credentials } from './credentials.ts';
 import { Endpoint, type Reply } from './endpoint.ts';
 import { LeaderFinder } from './leader-finder.ts';
 import type { Settings } from './options.ts';
+import { randomText } from './random.ts';
 import { Stopwatch } from './time.ts';
 
 /** A repeat needs the cluster to remember all writes since its mark, so a mark must be recent. */
@@ -67,5 +67,3 @@ export class Session {
     this.#owners.delete(baton);
   }
 }
-
-const randomText = (bytes: number): string => randomBytes(bytes).toString('base64url');

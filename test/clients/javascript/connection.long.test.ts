@@ -1,11 +1,15 @@
 // The client at one node: logins, trust, deadlines, and responses that are lost.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import crypto from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import { Agent } from 'node:https';
+import { syncBuiltinESMExports } from 'node:module';
 import { type AddressInfo, createServer } from 'node:net';
 import { after, before, type TestContext, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { promisify } from 'node:util';
 import { Cluster } from '#test/harness/cluster.ts';
 import { freePortBase } from '#test/harness/ports.ts';
@@ -113,6 +117,19 @@ test('a wrong CA or host name fails without a repeat, and that server gets no re
     await assert.rejects(db.execute(insert('untrusted')), { code: 'TLS_FAILED', message });
     assert.deepEqual(relay.requests, []);
   }
+});
+
+test('if a library turns verification off, the server gets no token', async (t) => {
+  using relay = await Relay.start(cluster, '127.0.0.2');
+  t.mock.method(Agent.prototype, 'createConnection', (given: ConnectionOptions) =>
+    connectTls({ ...given, rejectUnauthorized: false }),
+  );
+  const db = connect({ ...options, urls: relay.url });
+  await assert.rejects(db.execute(insert('unverified')), { code: 'TLS_FAILED' });
+  assert.deepEqual(
+    relay.requests.map(({ method, headers }) => [method, headers.authorization]),
+    [['GET', undefined]],
+  );
 });
 
 test('URLs that are down, silent or untrusted do not matter while one works', async (t) => {
@@ -260,8 +277,14 @@ test('a transaction and reads go on while writes that wait for it fill every slo
   assert.equal((await stored('slots')).length, 4);
 });
 
-test('copies of one process draw different keys', () => {
-  // Nothing in a copy's memory differs, so only bytes that are drawn for a key can.
+test('keys ascend, and differ between copies of one process', (t) => {
+  // A copy has the state of OpenSSL's generator too, and so draws the same bytes from it.
+  const generator = t.mock.method(crypto, 'randomBytes', (count: number) => Buffer.alloc(count));
+  syncBuiltinESMExports();
+  t.after(() => {
+    generator.mock.restore();
+    syncBuiltinESMExports();
+  });
   const session = new Session(settingsFrom(options), new Credentials(options));
   const [first, second] = [session.nextKey(), session.nextKey()];
   assert.ok(first < second);

@@ -22,7 +22,7 @@ export const removalProblem = ({ voters, up }: VoterStatus, name: string): strin
   const quorum = majorityOf(remaining.length);
   if (reachable.length >= quorum) return undefined;
   const unreachable = remaining.filter((voter) => !up.includes(voter));
-  return `of the ${remaining.length} voters that would be left, ${quorum} must respond and ${unreachable.join(' and ')} ${unreachable.length === 1 ? 'does' : 'do'} not`;
+  return `of the ${remaining.length} voters that would be left, ${quorum} must respond and store entries, and ${unreachable.join(' and ')} ${unreachable.length === 1 ? 'does' : 'do'} not`;
 };
 
 /**
@@ -40,7 +40,7 @@ export const denialProblem = (
   const quorum = majorityOf(voters.length);
   if (reachable >= quorum) return undefined;
   const pronoun = targets.length === 1 ? 'it' : 'them';
-  return `of the ${voters.length} voters ${quorum} must respond, and without ${pronoun} only ${reachable} would`;
+  return `of the ${voters.length} voters ${quorum} must respond and store entries, and without ${pronoun} only ${reachable} would`;
 };
 
 /**
@@ -52,7 +52,7 @@ export const promotionProblem = ({ voters, up }: VoterStatus): string | undefine
   const quorum = majorityOf(voters.length + 1);
   const reachable = voters.filter((voter) => up.includes(voter));
   if (reachable.length >= quorum) return undefined;
-  return `with one more voter ${quorum} must respond, and only ${reachable.length} of the current voters do`;
+  return `with one more voter ${quorum} must respond and store entries, and only ${reachable.length} of the current voters do`;
 };
 
 /**

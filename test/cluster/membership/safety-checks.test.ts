@@ -20,7 +20,10 @@ test('the last voter cannot be removed, but a learner always can', () => {
 test('a voter can be removed only if a majority of the rest is reachable', () => {
   const status = { voters: ['a', 'b', 'c'], up: ['a', 'b'] };
   assert.equal(removalProblem(status, 'c'), undefined);
-  assert.match(removalProblem(status, 'b') ?? '', /2 must respond and c does not/);
+  assert.match(
+    removalProblem(status, 'b') ?? '',
+    /2 must respond and store entries, and c does not/,
+  );
   assert.equal(removalProblem({ voters: ['a', 'b'], up: ['a'] }, 'b'), undefined);
 });
 

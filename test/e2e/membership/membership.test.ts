@@ -47,7 +47,7 @@ test('a removal that would leave voters without a quorum is refused and changes 
   assert.equal(refused.code, 4);
   assert.match(
     refused.stderr,
-    /removing n1 would lose the quorum: of the 2 voters that would be left, 2 must respond and n3 does not/,
+    /removing n1 would lose the quorum: of the 2 voters that would be left, 2 must respond and store entries, and n3 does not/,
   );
   assert.deepEqual(
     (await storeOf(1)).nodes.map(({ id }) => id),

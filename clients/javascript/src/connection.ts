@@ -5,6 +5,7 @@ import { Call, type Outcome } from './call.ts';
 import { Credentials } from './credentials.ts';
 import { type ConnectionOptions, settingsFrom } from './options.ts';
 import { pipelineFrom, rolledBack } from './pipeline.ts';
+import { noteWrite } from './retrying.ts';
 import { Session } from './session.ts';
 import { Slots } from './slots.ts';
 
@@ -58,9 +59,11 @@ export const connection = (options: ConnectionOptions): Connection => {
     const call = new Call(session, pipeline, timeoutMs);
     // A transaction takes no slot, because all of them may be held by writes that wait for it.
     // The wait for a slot needs no timer: the calls ahead of this one have earlier deadlines.
-    return purpose === 'read' || purpose === 'write'
+    const outcome = await (purpose === 'read' || purpose === 'write'
       ? slots[purpose].run(() => call.run())
-      : call.run();
+      : call.run());
+    if ((purpose === 'write' || purpose === 'commit') && 'results' in outcome) noteWrite(outcome);
+    return outcome;
   };
 
   const fetch = async (request: Request): Promise<Response> => {

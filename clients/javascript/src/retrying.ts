@@ -1,5 +1,8 @@
 // Runs a transaction again after an error which says that nothing of it was committed.
 
+import { AsyncLocalStorage } from 'node:async_hooks';
+import type { Results } from './pipeline.ts';
+
 const retryableCodes: ReadonlySet<unknown> = new Set([
   'TRANSACTION_CLOSED',
   'TRANSACTION_TIMEOUT',
@@ -20,13 +23,38 @@ interface Wrapper {
   readonly originalMessage?: unknown;
 }
 
+/** One call of the function that `retrying` was given. */
+interface Run {
+  hasCommitted: boolean;
+}
+
+/** The runs that surround the current code, outermost first. */
+const activeRuns = new AsyncLocalStorage<readonly Run[]>();
+
+interface StreamResult {
+  readonly type: string;
+  readonly response?: { readonly result?: { readonly step_errors?: readonly unknown[] } };
+}
+
+const hasSucceeded = ({ type, response }: StreamResult): boolean =>
+  type === 'ok' && response?.result?.step_errors?.some(Boolean) !== true;
+
+/**
+ * Call it with the response to each commit, and to each write outside a transaction. A later error
+ * speaks only of its own call, and running the function again would repeat what has committed.
+ */
+export const noteWrite = ({ results }: Results): void => {
+  for (const run of activeRuns.getStore() ?? [])
+    run.hasCommitted ||= (results as readonly StreamResult[]).every(hasSucceeded);
+};
+
 /**
  * Calls `transaction`, and calls it again if it fails with `TRANSACTION_CLOSED`,
  * `TRANSACTION_TIMEOUT`, `SQLITE_BUSY` or `UNREACHABLE`. It recognizes these in the errors of
  * `@libsql/client`, Drizzle, Kysely and Prisma.
  *
- * @param transaction must run one whole transaction, and end with its commit. An error after the
- *   commit could run the transaction again.
+ * @param transaction runs one whole transaction. It is not called again once it has committed one,
+ *   or made a write outside one.
  * @param attempts how often it is called at most
  * @throws any other error at once, or that of the last attempt
  *
@@ -38,10 +66,16 @@ export const retrying = async <Result>(
   attempts = 3,
 ): Promise<Result> => {
   for (let attempt = 1; ; attempt++) {
+    const run = { hasCommitted: false };
     try {
-      return await transaction();
+      // An ORM's query starts only when it is awaited, which must happen within the run.
+      return await activeRuns.run(
+        [...(activeRuns.getStore() ?? []), run],
+        async () => await transaction(),
+      );
     } catch (error) {
-      if (!(attempt < attempts && retryableCodes.has(codeOf(error as Wrapper)))) throw error;
+      const mayRetry = !run.hasCommitted && retryableCodes.has(codeOf(error as Wrapper));
+      if (!mayRetry || !(attempt < attempts)) throw error;
     }
   }
 };

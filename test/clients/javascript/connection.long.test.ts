@@ -16,6 +16,7 @@ import { freePortBase } from '#test/harness/ports.ts';
 import { eventually, timeoutMs } from '#test/harness/wait.ts';
 import { Credentials } from '../../../clients/javascript/src/credentials.ts';
 import { settingsFrom } from '../../../clients/javascript/src/options.ts';
+import { retrying } from '../../../clients/javascript/src/retrying.ts';
 import { Session } from '../../../clients/javascript/src/session.ts';
 import { Relay } from './relay.ts';
 import { connect, optionsOf } from './support.ts';
@@ -69,6 +70,25 @@ test('a token, a client certificate, or both log in, from files or from PEM', as
   for (const login of [{ token, ca }, { ca, cert, key }, pem, { ...pem, token }])
     await connect({ urls, ...login }).execute(insert('login'));
   assert.equal((await stored('login')).length, 4);
+});
+
+test('retrying never repeats a function that has committed something', async () => {
+  const db = connect(options);
+  const useAfterCommit = async () => {
+    const tx = await db.transaction();
+    await tx.execute(insert('retried'));
+    await tx.commit();
+    await tx.execute('SELECT 1');
+  };
+  const writeBeforeLoss = async () => {
+    await retrying(() => db.execute(insert('retried')));
+    const tx = await db.transaction();
+    await tx.rollback();
+    await tx.commit();
+  };
+  for (const work of [useAfterCommit, writeBeforeLoss])
+    await assert.rejects(retrying(work), { code: 'TRANSACTION_CLOSED' });
+  assert.equal((await stored('retried')).length, 2);
 });
 
 test('PEM text works whatever a variable has done to its line breaks', async () => {

@@ -163,4 +163,10 @@ for (const [orm, transaction] of Object.entries(transactions)) {
     }
   }
   assert.equal(await callsOf(transaction, 'forged', { text: '', count: 0 }), -1, orm);
+  const withSecondLost = async (title) => {
+    await transaction(title);
+    fault = { text: 'COMMIT', code: 'TRANSACTION_CLOSED', count: 1 };
+    await transaction(title);
+  };
+  assert.equal(await callsOf(withSecondLost, 'first', { text: '', count: 0 }), -1, orm);
 }

@@ -95,11 +95,14 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 24
-          registry-url: https://registry.npmjs.org
-      - run: npm publish "./$FILE"
+      - name: Log in to npm's default registry, and publish
+        run: |
+          registry=$(npm config get registry)
+          npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
+          npm publish "./$FILE"
         env:
           FILE: ${{ matrix.package }}-${{ needs.build.outputs.version }}.tgz
-          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
+          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
 
   pypi:
     if: github.event_name == 'push'

@@ -62,7 +62,7 @@ const applications = /** @type {const} */ ([
   ['celery', []],
   ['fastapi', ['sqlmodel==0.0.70', 'uvicorn==0.59.0', 'aiosqlite==0.22.1', 'greenlet==3.5.6']],
   ['flask-migrate', flask],
-  ['gunicorn', [...flask, 'gevent==26.9.0']],
+  ['gunicorn', [...flask, 'gevent==26.9.0', 'packaging==26.4']],
   ['optuna', []],
   ['pandas', []],
   ['peewee', []],

@@ -15,7 +15,7 @@ import { unreachable } from '#base/invariant.ts';
 import { type Awaitable, andThen } from '#base/io/awaitable.ts';
 import { cryptoRandom } from '#base/io/random.ts';
 import { firstStepBytesMax } from '#base/limits.ts';
-import { isDenial } from '#http/service/caller.ts';
+import { isDenial, isUnauthorizedSql } from '#http/service/caller.ts';
 import { type SqlRequest, TextTable } from '#http/service/data-request.ts';
 import { resultLostCode } from '#http/service/writes.ts';
 import type { Sql, Statement, Value } from '#protocol/command.ts';
@@ -909,7 +909,7 @@ export class Stream {
    * step may have run, and a later COMMIT would include a statement that was reported as failed.
    */
   #handleStepRefusal(refusal: WriteRefusal): Failure {
-    const ranNothing = refusal.code === 'statement_refused' || refusal.code === 'permission_denied';
+    const ranNothing = isUnauthorizedSql(refusal.code);
     return ranNothing ? failureOf(refusal) : this.#abort(transactionLost(refusal));
   }
 

@@ -73,6 +73,10 @@ export const requirePermission = (principal: Principal, permission: Permission):
 
 export const denied = (message: string): CodedError => new CodedError('permission_denied', message);
 
+/** Whether the authorizer or the user's rights have refused SQL, so that none of it has run. */
+export const isUnauthorizedSql = (code: string): boolean =>
+  code === 'statement_refused' || code === 'permission_denied';
+
 /** Whether an error belongs in the audit log. */
 export const isDenial = (code: string): boolean =>
   code === 'permission_denied' || code === 'unauthenticated';

@@ -15,6 +15,7 @@ import {
   type StatementCost,
 } from '#protocol/statement-cost.ts';
 import type { AuthorizedSql } from './authorize.ts';
+import { isUnauthorizedSql } from './caller.ts';
 import type { DataRequest, RequestOptions } from './data-request.ts';
 import { redactSql, shownCharactersMax, withoutRecordedError } from './running-requests.ts';
 import { type FailureCode, StatementCounts } from './statement-counts.ts';
@@ -187,7 +188,7 @@ export class StatementRecorder {
     }
     const { texts, statements } = request;
     this.counts.addFailed(code, statements.length);
-    if (code !== 'statement_refused' && code !== 'permission_denied') return;
+    if (!isUnauthorizedSql(code)) return;
     const { doubleQuotedStrings } = options;
     // Nothing ran, so nothing else has bounded the time that a long request would take here.
     const first = statements.slice(0, measuredTextsMax);

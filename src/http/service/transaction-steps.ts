@@ -15,6 +15,7 @@ import type {
 } from '#replication/transactions/transactions.ts';
 import { credentialIdOf } from '#security/auth/principal.ts';
 import type { AuthorizedSql, AuthorizeOptions, RequestAuthorizer } from './authorize.ts';
+import { isUnauthorizedSql } from './caller.ts';
 import {
   accepted,
   claimOf,
@@ -131,8 +132,7 @@ const resultOfRun = ({ options }: RunningSql, { json, open }: RanReply): DataRes
   resultOf(json, 0, !open && isHrana(options) ? 'the statement ended its transaction' : '');
 
 const isUnauthorized = (error: unknown): boolean =>
-  error instanceof CodedError &&
-  (error.code === 'statement_refused' || error.code === 'permission_denied');
+  error instanceof CodedError && isUnauthorizedSql(error.code);
 
 /**
  * The statements before a denied one must run, and the denial must be reported for the right one.

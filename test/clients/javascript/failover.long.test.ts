@@ -190,12 +190,16 @@ test('at the full rate of writes, each gets its 600 bytes through a failover', a
     await Promise.race([writing, eventually('writes succeed', async () => results.length > goal)]);
   const { at: leader } = await cluster.waitForLeader();
   await stopNode(cluster, leader, 'SIGKILL');
+  // A follower may serve the first writes, until the client looks for the leader again.
+  const isReported = async (): Promise<boolean> => {
+    const { at: successor } = await cluster.waitForLeader((leader + 1) % 3);
+    const lastChange = events.findLast(({ kind }) => kind === 'leader');
+    return lastChange?.url === optionsOf(cluster).urls[successor];
+  };
+  await Promise.race([writing, eventually('the client reports the new leader', isReported)]);
   callsMax = calls + 200;
   await writing;
 
-  const { at: successor } = await cluster.waitForLeader((leader + 1) % 3);
-  const lastChange = events.findLast(({ kind }) => kind === 'leader');
-  assert.equal(lastChange?.url, optionsOf(cluster).urls[successor]);
   assert.deepEqual(
     await cluster.query((leader + 1) % 3, 'SELECT * FROM t ORDER BY id', 'strong'),
     results.toSorted(([one], [other]) => Number(one) - Number(other)),

@@ -3,7 +3,7 @@
 // Of a server's error, that client keeps only `message` and `code`. So the extended code travels in
 // `code`, and each method of the client then moves it to its own field.
 
-import type { Results } from './pipeline.ts';
+import type { Results, SqlError } from './pipeline.ts';
 
 /** From https://sqlite.org/rescode.html, in the order of their numbers, which begin with 1. */
 const primaryNames = `ERROR INTERNAL PERM ABORT BUSY LOCKED NOMEM READONLY INTERRUPT IOERR CORRUPT
@@ -17,18 +17,6 @@ const constraintNames = `CHECK COMMITHOOK FOREIGNKEY FUNCTION NOTNULL PRIMARYKEY
 const methods = ['execute', 'batch', 'migrate', 'executeMultiple', 'commit', 'transaction'];
 
 type Fetch = (request: Request) => Promise<Response>;
-
-/** The protocol's Error. */
-interface SqlError {
-  readonly message: string;
-  code: string;
-  readonly extended_code?: string;
-}
-
-interface StreamResult {
-  readonly error?: SqlError;
-  readonly response?: { readonly result?: { readonly step_errors?: readonly (SqlError | null)[] } };
-}
 
 /**
  * Returns a `createClient` whose errors of SQL have `extendedCode` and `rawCode`, as with a local
@@ -54,7 +42,7 @@ const carryingCodes =
     const parse = response.json.bind(response);
     const json = async (): Promise<unknown> => {
       const body = (await parse()) as Partial<Results>;
-      for (const { error, response: success } of (body.results ?? []) as readonly StreamResult[]) {
+      for (const { error, response: success } of body.results ?? []) {
         for (const failure of success?.result?.step_errors ?? [error])
           if (failure) failure.code = extendedCodeOf(failure);
       }

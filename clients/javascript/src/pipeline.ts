@@ -16,9 +16,28 @@ export interface Pipeline {
   readonly purpose: Purpose;
 }
 
+/** The protocol's Error. */
+export interface SqlError {
+  readonly message: string;
+  code: string;
+  readonly extended_code?: string;
+}
+
+/** The result of one request of a pipeline. That of a batch has an error or null for each step. */
+export interface StreamResult {
+  readonly type: string;
+  readonly error?: SqlError;
+  readonly response?: {
+    readonly type: string;
+    readonly result?: Readonly<Record<string, unknown>> & {
+      readonly step_errors?: readonly (SqlError | null)[];
+    };
+  };
+}
+
 /** The parsed body of a response with status 200. */
 export interface Results {
-  readonly results: readonly unknown[];
+  readonly results: readonly StreamResult[];
   /** Null if the stream has ended. */
   readonly baton: string | null;
 }

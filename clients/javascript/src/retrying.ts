@@ -1,7 +1,7 @@
 // Runs a transaction again after an error which says that nothing of it was committed.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
-import type { Results } from './pipeline.ts';
+import type { Results, StreamResult } from './pipeline.ts';
 
 const retryableCodes: ReadonlySet<unknown> = new Set([
   'TRANSACTION_CLOSED',
@@ -31,11 +31,6 @@ interface Run {
 /** The runs that surround the current code, outermost first. */
 const activeRuns = new AsyncLocalStorage<readonly Run[]>();
 
-interface StreamResult {
-  readonly type: string;
-  readonly response?: { readonly result?: { readonly step_errors?: readonly unknown[] } };
-}
-
 const hasSucceeded = ({ type, response }: StreamResult): boolean =>
   type === 'ok' && response?.result?.step_errors?.some(Boolean) !== true;
 
@@ -44,8 +39,7 @@ const hasSucceeded = ({ type, response }: StreamResult): boolean =>
  * speaks only of its own call, and running the function again would repeat what has committed.
  */
 export const noteWrite = ({ results }: Results): void => {
-  for (const run of activeRuns.getStore() ?? [])
-    run.hasCommitted ||= (results as readonly StreamResult[]).every(hasSucceeded);
+  for (const run of activeRuns.getStore() ?? []) run.hasCommitted ||= results.every(hasSucceeded);
 };
 
 /**

@@ -13,20 +13,18 @@ export const maintenanceKinds: readonly MaintenanceKind[] = ['vacuum', 'optimize
 /** Who asked for the maintenance. It has no effect on how that is applied. */
 type Sender = Pick<Command, 'user' | 'requestId' | 'credentialId' | 'clientAddress'>;
 
+const fieldsOf = (kind: MaintenanceKind) => ({
+  format: commandFormats.maintenance,
+  kind: maintenanceKinds.indexOf(kind) + 1,
+});
+
 /** @param sender absent for the cluster's own maintenance */
 export const encodeMaintenance = (kind: MaintenanceKind, sender?: Sender): Buffer =>
-  encodeProto(MaintenanceSchema, {
-    ...sender,
-    format: commandFormats.maintenance,
-    kind: maintenanceKinds.indexOf(kind) + 1,
-  });
+  encodeProto(MaintenanceSchema, { ...sender, ...fieldsOf(kind) });
 
 /** The VACUUM of a purge, which also erases the results that are stored for repeated requests. */
 export const encodePurge = (): Buffer =>
-  Buffer.concat([
-    encodeMaintenance('vacuum'),
-    encodeProto(MaintenanceSchema, { erasesResults: true }),
-  ]);
+  encodeProto(MaintenanceSchema, { ...fieldsOf('vacuum'), erasesResults: true });
 
 /** Whether a maintenance command is from {@link encodePurge}. */
 export const erasesResults = (input: Uint8Array): boolean =>

@@ -228,7 +228,8 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   driver.on('role', () => profiles.updateSoon());
 
   // The health of the API and the data.
-  const apiHealth = new ApiHealth(alarms, clock);
+  // A rolling restart stops the leader as soon as this node is ready, and needs it as a successor.
+  const apiHealth = new ApiHealth(alarms, clock, () => ranking.refresh());
   if (config.audit.onFailure === 'refuse') {
     alarms.on('change', () => {
       apiHealth.isAuditRefusing = alarms.active.some(({ name }) => name === 'audit_failed');

@@ -69,6 +69,7 @@ const timeSensitiveTests = [
   'e2e/sql/transactions',
   'e2e/storage/damaged-page',
   'e2e/storage/disk-faults',
+  'e2e/storage/disk-full',
   'e2e/storage/purge-results',
   'orms/orms',
 ];

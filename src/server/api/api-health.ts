@@ -28,15 +28,22 @@ export class ApiHealth {
   isAuditRefusing = false;
   readonly #alarms: Pick<Alarms, 'raise' | 'clear'>;
   readonly #clock: Pick<Clock, 'monotonicMs'>;
+  readonly #onRunningChange: () => void;
   readonly #absence = new StallCounter();
   #servers: 'starting' | 'running' | 'absent' = 'starting';
   #exitCount = 0;
   #lastExitMs = -Infinity;
   #lastFaultMs = -Infinity;
 
-  constructor(alarms: Pick<Alarms, 'raise' | 'clear'>, clock: Pick<Clock, 'monotonicMs'>) {
+  /** @param onRunningChange called after a server has started or exited */
+  constructor(
+    alarms: Pick<Alarms, 'raise' | 'clear'>,
+    clock: Pick<Clock, 'monotonicMs'>,
+    onRunningChange: () => void,
+  ) {
     this.#alarms = alarms;
     this.#clock = clock;
+    this.#onRunningChange = onRunningChange;
   }
 
   get isRunning(): boolean {
@@ -55,6 +62,7 @@ export class ApiHealth {
   /** Call it when a server has started or exited. */
   reportRunning(count: number): void {
     this.#servers = count === 0 ? 'absent' : 'running';
+    this.#onRunningChange();
   }
 
   /** Call it when a server has exited unexpectedly, even during its start. */

@@ -14,7 +14,7 @@ import { test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
-import { Cluster } from '#test/harness/cluster.ts';
+import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
 import { eventually } from '#test/harness/wait.ts';
 import { fillDisk, mountSmallDisk } from '#test/support/small-disk.ts';
 
@@ -149,16 +149,22 @@ test('writes go on while a quorum of voters has space, and otherwise only DELETE
   );
 
   await t.test('a rolling restart beside that follower refuses no write', async () => {
-    for (const at of [2, 1]) {
-      const stopped = cluster.node(at).stop();
-      // Longer than a leader needs to find a voter silent, and to look at the disks again.
-      for (let count = 0; count < 20; count++) {
+    const keepWriting = async (count: number): Promise<void> => {
+      for (let sent = 0; sent < count; sent++) {
         const { status, text } = await insert();
         assert.notEqual(status, 507, text);
         await setTimeout(250);
       }
+    };
+    for (const at of [2, 1]) {
+      const stopped = cluster.node(at).stop();
+      // Longer than a leader needs to find a voter silent, and to look at the disks again.
+      await keepWriting(20);
       await stopped;
       await serve(at);
+      await waitUntilReady(cluster, at);
+      // The leader learns from the next heartbeat that this voter could succeed it.
+      await keepWriting(2);
       await eventually(
         'the voter that is preferred leads',
         async () => (await cluster.leader()) === 1,

@@ -9,6 +9,7 @@ const open = () => {
   const health = new ApiHealth(
     { raise: (name) => void alarms.add(name), clear: (name) => void alarms.delete(name) },
     { monotonicMs: () => nowMs },
+    () => undefined,
   );
   /** Lets time pass. Returns whether the API is failing, followed by the alarms. */
   const after = (seconds: number) => {

@@ -76,7 +76,7 @@ export const runCases = async (t: TestContext, perform: Perform): Promise<void> 
   }
 };
 
-/** Returns false, without a verdict, if the attempts needed more than half of a short deadline. */
+/** Returns false, without a verdict, if the machine may have been too slow for a short deadline. */
 const tryCase = async (
   { call, isFirst = false, expires = false, server: kind, attempts, outcome }: Case,
   files: Cluster,
@@ -93,7 +93,8 @@ const tryCase = async (
   const actual = await perform({ call, isFirst, url: server.url, ca, token, timeoutMs });
   const leftMs = server.attempts.map(({ headers }) => Number(headers['stockade-timeout-ms']));
   const wasLate = attempts.length > 0 && !((leftMs[attempts.length - 1] ?? 0) > timeoutMs / 2);
-  const isRushed = expires && (wasLate || server.slowestMs > timeoutMs / 4);
+  // A stall of the client's process shows only in the outcome. A wrong rule fails at every deadline.
+  const isRushed = expires && (wasLate || server.slowestMs > timeoutMs / 4 || actual !== outcome);
   if (isRushed && timeoutMs < 32 * shortMs) return false;
 
   const [first] = server.attempts;

@@ -27,7 +27,7 @@ const repeatMsMax = 30_000;
 const [pauseMsMin, pauseMsMax] = [25, 500];
 /** While a response is late, the client asks this often who leads. */
 const lateMs = 1000;
-/** A write does not begin in the last tenth of its time, or at most this long before its end. */
+/** A write does not begin in the last fifth of its time, or at most this long before its end. */
 const lastStartMsMax = 500;
 /** For TCP and TLS together. */
 const connectMsMax = 10_000;
@@ -112,7 +112,7 @@ export class Call {
 
   /** A late response would turn "nothing was changed" into an unknown outcome. */
   get #isTooLateToBegin(): boolean {
-    const neededMs = Math.min(this.#timeoutMs / 10, lastStartMsMax);
+    const neededMs = Math.min(this.#timeoutMs / 5, lastStartMsMax);
     return this.#needsMark && this.#doubt === 'none' && this.#remainingMs < neededMs;
   }
 

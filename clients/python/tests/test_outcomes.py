@@ -102,7 +102,7 @@ def test_a_lost_write_whose_repeat_expires_in_the_queue_is_unknown(db, connect, 
     holder = connect(check_same_thread=False)
     relay.faults.append(lambda: holder.execute(INSERT, ["holder"]) and "cut")
     with holder, pytest.raises(stockadedb.OutcomeUnknownError, match="only if a unique key"):
-        connect(urls=relay.url, timeout=2, isolation_level=None).execute(INSERT, ["lost"])
+        connect(urls=relay.url, timeout=3, isolation_level=None).execute(INSERT, ["lost"])
     assert values_in(db) == ["lost", "holder"]
 
 
@@ -116,7 +116,7 @@ def test_writes_that_expire_after_a_commit_are_not_retryable(db, connect, monkey
         holder.execute(INSERT, ["holder"])
 
     with holder, pytest.raises(sqlite3.OperationalError) as raised:
-        connect(timeout=2, isolation_level=None).executemany(INSERT, rows())
+        connect(timeout=3, isolation_level=None).executemany(INSERT, rows())
     expected = "OUTCOME_UNKNOWN" if is_release_1_6 else "PARTLY_APPLIED"
     assert raised.value.sqlite_errorname == expected
     assert is_release_1_6 or values_in(db) == [1, "holder"]

@@ -33,6 +33,8 @@ Purpose = Literal["read", "write", "begin", "step", "commit", "rollback", "abort
 _REPEAT_SECONDS_MAX = 30
 #: While a response is late, the client asks this often who leads.
 _LATE_SECONDS = 1
+#: A write does not begin in the last fifth of its time, or at most this long before its end.
+_LAST_START_SECONDS_MAX = 0.5
 #: Enough to read a response that has already arrived.
 _GRACE_SECONDS = 0.01
 #: A former leader forwards requests without an error, so only asking again finds its successor.
@@ -186,8 +188,8 @@ class _Call:
         last = _Failure("UNREACHABLE", "no node has answered")
         while True:
             target = self._cluster.target(self._context, self._remaining)
-            if self._remaining <= 0:
-                # A request that nothing waits for would only leave the outcome in doubt.
+            if self._remaining <= self._seconds_needed:
+                # A request whose response comes too late would only leave the outcome in doubt.
                 self._cluster.note_failure(target.node)
                 raise self._after_timeout(last)
             result = self._attempt(target)
@@ -211,6 +213,12 @@ class _Call:
     @property
     def _remaining(self) -> float:
         return self._timeout - self._age.seconds
+
+    @property
+    def _seconds_needed(self) -> float:
+        """The time that must remain for another attempt."""
+        is_first_write = self._purpose == "write" and not self._is_repeat
+        return min(self._timeout / 5, _LAST_START_SECONDS_MAX) if is_first_write else 0
 
     @property
     def _is_repeat(self) -> bool:

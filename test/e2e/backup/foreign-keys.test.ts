@@ -6,6 +6,8 @@ import { test } from 'node:test';
 import { temporaryDirectory } from '#test/db/support.ts';
 import type { Cluster } from '#test/harness/cluster.ts';
 import { initFirst, prepareEmptyCluster } from '#test/harness/join.ts';
+import { eventually } from '#test/harness/wait.ts';
+import { untilArchived } from './stores.ts';
 
 process.umask(0o077);
 
@@ -41,6 +43,12 @@ test('a backup of a cluster with foreign keys on', async (t) => {
   ]);
   const saved = join(directory, 'saved.sqlite');
   await run(lost.cluster, 'backup', saved);
+  const statusOf = async () => JSON.parse((await lost.cluster.request(0, '/status')).text);
+  await eventually(
+    'a backup is stored',
+    async () => (await statusOf()).backups.last_stored ?? false,
+  );
+  await untilArchived(statusOf);
   await lost.node.stop();
   const stored = join(store, readdirSync(store).find((name) => name.endsWith('.sqlite.gz')) ?? '');
 

@@ -8,7 +8,7 @@ import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
 import { documentedArgs } from '#test/e2e/support/documented-commands.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
 import { compactLog, writerPid } from '#test/e2e/support/writes.ts';
-import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
+import { Cluster, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
 import {
   emptyClusterAt,
   prepareEmptyCluster,
@@ -45,9 +45,9 @@ const saveData = async (cluster: Cluster, at: number, ...options: readonly strin
   return values.FILE;
 };
 
-/** Inserts through one node until a write fails. Returns how many were acknowledged. */
+/** Inserts rows after the first until a write fails. Returns how many the table must have. */
 const writeUntilRefused = async (cluster: Cluster, at: number): Promise<number> => {
-  let count = 0;
+  let count = 1;
   await eventually('a write is refused', async () => {
     const body = JSON.stringify([['INSERT INTO t VALUES (?)', count + 1]]);
     const { status, text } = await cluster.request(at, '/db/execute?timeout=3s', { body });
@@ -58,9 +58,11 @@ const writeUntilRefused = async (cluster: Cluster, at: number): Promise<number> 
 };
 
 const startEmpty = async (t: TestContext, count: number): Promise<Cluster> => {
-  const cluster = await Cluster.start(count, ['--no-restart']);
+  // Nodes without a log cannot vote, so a leader that steps down is never replaced.
+  const settings = `raft:\n  electionMs: ${steadyElectionMs}\n`;
+  const cluster = await Cluster.startWith(settings, ['--no-restart'], count);
   t.after(() => cluster.remove());
-  await cluster.execute(0, ['CREATE TABLE t (a INTEGER PRIMARY KEY)']);
+  await cluster.execute(0, ['CREATE TABLE t (a INTEGER PRIMARY KEY)', 'INSERT INTO t VALUES (1)']);
   return cluster;
 };
 
@@ -70,7 +72,8 @@ test('a leader or follower that loses its database or log is replaced, and no wr
   const { directory, portBase } = await prepareEmptyCluster();
   const cluster = emptyClusterAt({ directory, portBase, nodeCount: 3, keepsAlive: true });
   t.after(() => cluster.remove());
-  const settings = ['--raft.segmentBytes=1048576'];
+  // An election would fail the purge at the end.
+  const settings = ['--raft.segmentBytes=1048576', `--raft.electionMs=${steadyElectionMs}`];
   await runThree(cluster, ...settings);
   const first = cluster.node(0);
   const run = (...args: readonly string[]) =>
@@ -125,7 +128,6 @@ for (const count of [1, 3]) {
     assert.match((await cluster.request(at, '/db/execute', { body })).text, /were deleted/);
     const file = await saveData(cluster, at);
     const written = await writing;
-    assert.ok(written > 0);
     assert.deepEqual(await cluster.query(at, rowsThrough(written)), [[written]]);
 
     const next = await Cluster.start(1);

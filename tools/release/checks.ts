@@ -13,7 +13,7 @@ const firstRelease = '477ab7747673256d626af54620dfda4f97da2ff2';
 /** A benchmark fails if a workload has less than this share of the previous release's rate. */
 const comparison = `--commit ${previousRelease} --ratio-min 0.75`;
 
-const simulations = ['', '--sequencer', '--upgrade', '--slow'].map((mode) =>
+const simulations = ['', '--sequencer', '--upgrade', '--slow', '--cluster'].map((mode) =>
   `npm run sim -- --from $SEED --seeds 1000 ${mode}`.trim(),
 );
 

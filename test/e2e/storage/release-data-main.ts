@@ -12,6 +12,7 @@ import { fileOf } from '#test/db/load/support.ts';
 import { Cluster } from '#test/harness/cluster.ts';
 import { stockade } from '#test/harness/command.ts';
 import { eventually } from '#test/harness/wait.ts';
+import { execute } from '#test/http/hrana/client.ts';
 
 /** The file `expected.json`. */
 export interface ReleaseData {
@@ -73,6 +74,18 @@ const recordRepeatable = async (key: string, sql: string): Promise<void> => {
   requests.push({ path, body, headers, response: await post(path, body, headers) });
 };
 
+/** A transaction whose INSERTs share one step of its entry. */
+const writeInBulk = async (table: string): Promise<void> => {
+  const inserts = [0, 1, 2].map(() => `INSERT INTO ${table} (value) VALUES (random())`);
+  const opened = await post('/v3/pipeline', JSON.stringify({ requests: [execute('BEGIN')] }));
+  const steps = inserts.map((sql) => ({ stmt: { sql } }));
+  const requests = [{ type: 'batch', batch: { steps } }, execute('COMMIT'), { type: 'close' }];
+  await post(
+    '/v3/pipeline',
+    JSON.stringify({ baton: (opened as { baton: string }).baton, requests }),
+  );
+};
+
 const schema = `CREATE TABLE item (id INTEGER PRIMARY KEY, value, at DEFAULT CURRENT_TIMESTAMP);
   CREATE INDEX item_value ON item (value);
   CREATE VIRTUAL TABLE words USING fts5(text);
@@ -101,6 +114,7 @@ const writeEverything = async (round: string): Promise<void> => {
   await post(`/db/transaction/${id}/commit`);
   await record('/db/execute', `INSERT INTO ${round} VALUES (2)`, { 'idempotency-key': round });
   await recordRepeatable(`${round}-row`, 'INSERT INTO item (value) VALUES (random()) RETURNING *');
+  await writeInBulk('item');
   await cluster.execute(0, ['ANALYZE']);
   await cluster.execute(0, ['VACUUM']);
 };

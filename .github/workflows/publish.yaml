@@ -95,11 +95,14 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 24
-      - name: Log in to npm's default registry, and publish
+          # `npm stage` needs npm 11.15.
+          check-latest: true
+      # npm ends direct publishing with tokens in 2027. A maintainer approves the staged version.
+      - name: Log in to npm's default registry, and stage the package
         run: |
           registry=$(npm config get registry)
           npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
-          npm publish "./$FILE"
+          npm stage publish "./$FILE"
         env:
           FILE: ${{ matrix.package }}-${{ needs.build.outputs.version }}.tgz
           NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
@@ -120,7 +123,7 @@ jobs:
       - run: mkdir dist && mv ./*.whl dist
       - uses: pypa/gh-action-pypi-publish@release/v1
 
-  # Last, so that nothing is announced before it can be installed.
+  # Last, so that nothing is announced unless every registry has accepted its files.
   release:
     needs: [image, npm, pypi]
     runs-on: ubuntu-24.04

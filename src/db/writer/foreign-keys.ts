@@ -28,7 +28,10 @@ export const nextEnforcement: Readonly<Record<KeyEnforcement, KeyEnforcement | u
   checked: undefined,
 };
 
-/** The first attempt. It saves a second when a request begins with PRAGMA foreign_keys. */
+/**
+ * The enforcement to try first: the value of PRAGMA foreign_keys at the first write. A request that
+ * begins with that pragma then need not be executed twice.
+ */
 export const enforcementAtFirstWrite = (
   statements: readonly SingleStatement[],
   isInitiallyOn: boolean,
@@ -54,7 +57,7 @@ const probeTablesSql = `
     REFERENCES _stockade_parent DEFERRABLE INITIALLY DEFERRED);
   INSERT INTO temp._stockade_child VALUES (1)`;
 
-/** A false match only costs probes. */
+/** Whether the schema may declare a deferred key. A false match only costs needless probes. */
 const deferredKeysSql = "SELECT 1 FROM main.sqlite_schema WHERE sql LIKE '%deferred%'";
 
 /** Selects the b-trees of parent and child tables: table name, root page and a parent flag. */

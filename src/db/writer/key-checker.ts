@@ -85,12 +85,18 @@ export class KeyChecker {
     return this.#mayDefer && this.#runner.keys.isViolated();
   }
 
-  /** Such a write runs and is undone on every node, because it can set `last_insert_rowid()`. */
+  /**
+   * Whether a recorded failure came from the search for orphans. Followers must run such a write
+   * and undo it, as the leader did, because it can set `last_insert_rowid()`.
+   */
   isOrphanFailure({ code }: SqlError): boolean {
     return this.#isUnenforced && code === foreignKeyError.code;
   }
 
-  /** None unless the user has switched foreign keys. Undefined if a search cannot replace that. */
+  /**
+   * The tables to search for orphans after a write: none, unless the user's PRAGMA foreign_keys
+   * differs from the connection's. Undefined if the write needs another `KeyEnforcement`.
+   */
   #tablesToCheck(parsed: ParsedStatement): readonly string[] | undefined {
     const { isReplay, enforcement } = this.#options;
     const isSwitched = this.isOn !== this.#runner.keys.enforced;

@@ -243,10 +243,11 @@ export class Leader {
   }
 
   /**
-   * Earlier requests can fill the caches, so that a costly one looks cheap: it would pass the time
-   * limit, and then stall whatever repeats it without them. The bound is on the sum, because one
-   * request can use every entry. Followers have none, or a slower one might empty its caches for
-   * each entry while the leader keeps its own.
+   * Empties the caches of statements and patterns once they save too much work. With full caches, a
+   * costly request would pass the time limit here, and then stall a node that has to run it without
+   * them. The limit is on the sum of the work, because one request can use every cached item.
+   * Followers have no such limit: a slower one might empty its caches for each log entry, while the
+   * leader keeps its own.
    */
   #limitCachedWork(): void {
     const { texts } = this.#machine.runner;

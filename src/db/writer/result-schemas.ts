@@ -112,7 +112,10 @@ export const remnants = fields({
       needsRebuild: flag,
     }),
   ),
-  /** Those that are contentless or index a view, unless they are among the next. */
+  /**
+   * Full-text indexes that are contentless or index a view, and cannot be compared with a table.
+   * One that may keep deleted terms is in `otherVirtualTables` instead.
+   */
   indexesWithoutTable: texts,
   /** Virtual tables with storage of their own, and no command that cleans it. */
   otherVirtualTables: texts,

@@ -100,7 +100,10 @@ const checkRows = (engine: Engine, table: string): void => {
 
 const userTriggers = "type = 'trigger' AND name NOT GLOB '_stockade_*'";
 
-/** The binding cannot disable triggers. They return to their rows, which decide their order. */
+/**
+ * Runs `work` with the user's triggers removed from sqlite_schema, because the binding cannot
+ * disable them. They are restored with their rowids, which decide the order in which they fire.
+ */
 const withoutTriggers = (engine: Engine, work: () => void): void => {
   if (engine.value(`SELECT 1 FROM temp.sqlite_schema WHERE ${userTriggers}`) === 1)
     throw new StatementError('SQLITE_ERROR', 'drop the TEMP triggers before altering this column');

@@ -93,7 +93,7 @@ export interface Executed {
   readonly execution: Execution;
 }
 
-/** After the last two, nothing has changed. */
+/** Unless the result is `Executed`, nothing has changed. */
 export type ExecuteResult =
   | Executed
   | { readonly kind: 'needs-own-transaction' }
@@ -367,7 +367,8 @@ export class StateMachine {
   #applyProposal(entry: CommittedEntry): Outcome | undefined {
     const proposal = entry.proposal ?? decodeProposal(entry.data);
     const { engineId } = this.options;
-    // Such members cannot be in one cluster, so their entries have no digest of rows.
+    // Nodes with different floating-point results refuse each other as peers. So the entry has no
+    // digest of its rows, which could show whether this node stores the same values.
     if (!haveSameArithmetic(proposal.engine ?? engineId, engineId)) {
       return this.#block(entry, proposal, 'computes other floating-point results');
     }
@@ -491,7 +492,8 @@ export class StateMachine {
   #maintain(entry: EntryId, proposal: Proposal): undefined {
     const kind = decodeMaintenance(proposal.command);
     if (kind === undefined) throw malformedMessage('maintenance of an unknown kind');
-    // Before the copy, whose free space would otherwise have them. A crash only repeats this.
+    // Erase the results before VACUUM copies the database, or they would stay in the copy's free
+    // space. After a crash the entry is applied again, and erasing twice is harmless.
     if (erasesResults(proposal.command)) this.commitNoOp(() => this.idempotency.eraseResults());
     if (kind === 'optimize') this.#executeCommitted(entry, proposal, analyzeCommand, 0);
     else this.#vacuum(this.#positionAfter(entry, proposal, chainOf('')));

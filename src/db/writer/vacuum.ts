@@ -13,7 +13,10 @@ import { buildGeneration } from '#db/storage/generations.ts';
 import { maintenanceKey, type Position, PositionStore } from '#db/storage/position.ts';
 import { readQuarantine, writeQuarantine } from '#db/storage/quarantine-mark.ts';
 
-/** A vacuum that frees more than it needs has to leave only this share of the usual space. */
+/**
+ * A copy must normally leave a reserve of disk space free. A vacuum that frees more space than its
+ * copy needs has to leave only this share of that reserve.
+ */
 const shrinkingShare = 1 / 3;
 
 export interface VacuumOptions extends FileEffects {

@@ -98,8 +98,9 @@ export class Attempt {
   }
 
   /**
-   * Returns the request to send, or a refusal in place of its reply. Pass either reply to `note`.
-   * The refusals let a repeat tell from its own shape what an earlier attempt can have committed.
+   * Returns the request to send, or a refusal in place of its reply. Pass either reply to `note`. A
+   * write or COMMIT is refused if a repeat of the pipeline could not find out whether it was
+   * applied.
    */
   prepare(request: DataRequest): DataRequest | WriteRefusal {
     const { key, mark, number, remainingWaitMs, hasBaton, closes } = this.#options;
@@ -126,7 +127,8 @@ export class Attempt {
     if (mayWrite && refusal?.applied !== 'no') this.mayBeApplied = true;
     if (refusal === undefined) return;
     const { code, message } = refusal;
-    // A repeat would keep its mark, so that would be refused again.
+    // The mark is too old for the cluster to know whether an earlier attempt was applied. A further
+    // repeat must send the same mark, so it would be refused too.
     const isForgotten = code === 'mark_required' && this.#options.isRepeat;
     if (this.#hasMissedDeadline(request.kind, refusal)) this.stoppedBy ??= new DeadlineMissed();
     else if (!isForgotten && this.#isWorthRepeating(request.kind, refusal))
@@ -134,7 +136,10 @@ export class Attempt {
     else if (request.kind === 'request' && refusal.applied === 'no') this.noteRefusal(message);
   }
 
-  /** Call it when writes are refused without a look at their keys. */
+  /**
+   * Call it when a write is refused before its key is looked up. In a repeat, the outcome is then
+   * unknown, because an earlier attempt may have applied that write.
+   */
   noteRefusal(reason: string): void {
     if (this.#options.isRepeat) this.stoppedBy ??= new OutcomeUnknown(reason);
   }

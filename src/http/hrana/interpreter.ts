@@ -539,7 +539,8 @@ const batchTransactionAt = (
     const kind = sqlOf(steps[at])?.kind;
     // A step that could not be bound has no kind. `#outputsOf` fails the transaction for it.
     if (kind === undefined || kind === 'read' || kind === 'write' || kind === 'setting') continue;
-    // A reader has no savepoints. The stream stands in for them, step by step.
+    // A reader has no savepoints. A read-only transaction with one therefore runs step by step, so
+    // that the stream can answer those statements itself.
     if (kind === 'savepoint' && !begin.readOnly) continue;
     if (kind !== 'commit' || !isRollbackUnlessSuccessOf(at, steps[at + 1])) return undefined;
     return { steps: steps.slice(first, at + 1), readOnly: begin.readOnly };

@@ -175,7 +175,8 @@ const run = (
     const tail = async () => batonMembers(await suspend(reply, stream));
     for await (const piece of interpreter.runPipeline(requests, tail)) {
       if (attempt.stoppedBy !== undefined) {
-        // The status of a large response has been sent, so only a broken connection can tell.
+        // A large response has already begun with status 200. Only a broken connection can still
+        // tell the client that the attempt has failed.
         if (reply.sent) reply.raw.destroy();
         throw attempt.stoppedBy;
       }
@@ -244,8 +245,9 @@ const continueStream = async (
     return await run(reply, attempt, requests, baton.streamBaton);
   } catch (error) {
     if (!(error instanceof ExpiredBaton) || attempt.mayBeApplied) throw error;
-    // A proxy may have sent the request twice, so it counts as a repeat. But a used baton must not
-    // commit, which a lookup would do while the transaction is open.
+    // The baton is unknown or used. A proxy may have sent this request twice, so treat it as a
+    // repeat. Roll back first: the lookup of a repeat commits a transaction that is still open, and
+    // a used baton must not commit.
     if (endingOf(requests) === 'commit') await rollBack(reply.request, baton);
     return repeatWithBaton(reply, attempt, requests, baton);
   }

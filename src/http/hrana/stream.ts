@@ -294,8 +294,9 @@ export class Stream {
       return null;
     }
     if (this.#claim !== undefined) await this.checkBaton();
-    // This response shows a failed BEGIN, so the client will expect no transaction. The error of a
-    // statement does not show that it has rolled back, so later statements must go on failing.
+    // A client that sees its BEGIN fail expects no transaction, so the stream returns to
+    // autocommit. But if a statement has rolled back, as with OR ROLLBACK, its error does not say
+    // so. The client still expects a transaction then, so its later statements must go on failing.
     const wasRolledBackBySql = this.#abortReason?.code === rolledBack.code;
     if (!wasRolledBackBySql) this.noteAutocommit();
     const baton = sentBaton ?? this.#transactionBaton() ?? this.batonBefore([]);
@@ -771,7 +772,8 @@ export class Stream {
     this.#endStep(statements[outputs.length - 1]?.sql, outputs.at(-1), reply.error);
     const failedAt = outputs.findIndex((output) => output instanceof Failure);
     if (failedAt < 0 || failedAt === outputs.length - 1) return outputs;
-    // There was no memory for a result. The client would take the later statements not to have run.
+    // An earlier statement has run, but there was no memory for its result. The client would
+    // conclude from that error that the later statements did not run, so the transaction must end.
     const reason = this.#abort(transactionLost(refused('queue_full', tooLarge.message)));
     return [...outputs.slice(0, failedAt), reason];
   }
@@ -1017,7 +1019,10 @@ const lossCodes: Partial<Record<ErrorCode, string>> = {
   unauthenticated: 'UNAUTHORIZED',
 };
 
-/** Limits on a transaction's own work. Another try would stop all writes, and then fail too. */
+/**
+ * A transaction has exceeded a limit on its own size or CPU time. A retry would only hold the
+ * writer again, and fail in the same way.
+ */
 const ownLimitCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'body_too_large',
   'result_too_large',

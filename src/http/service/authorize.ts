@@ -231,7 +231,8 @@ const checkRights = (
     const action = tables?.deniedAction(result);
     if (action !== undefined) throw denied(`The table rules of this user do not let it ${action}`);
     if (kind === 'describe' && result.access !== 'read') requirePermission(principal, 'execute');
-    // It stops all writes and cannot be killed. A load does as much anyway, and a query cannot.
+    // VACUUM stops all writes and cannot be killed, so it has a permission of its own. A load stops
+    // all writes anyway, and in a query VACUUM does nothing.
     if (result.vacuum && kind !== 'load' && kind !== 'query')
       requirePermission(principal, 'vacuum');
   }

@@ -12,7 +12,7 @@ import type { Permission } from '#security/auth/principal.ts';
 /** Collects distinct texts, in order. */
 export class TextTable {
   readonly texts: string[] = [];
-  /** Most requests have one text, and need none. */
+  /** Created for the second distinct text, because most requests have only one. */
   #indexes: Map<string, number> | undefined;
 
   /** Returns the index of a text, adding it if it is new. */

@@ -228,7 +228,10 @@ export class ForwardedRequests {
     return matches.length > 0;
   }
 
-  /** Each user has memory and turns of its own, so the users that a peer invents count as one. */
+  /**
+   * Each user gets memory and turns of its own. Unknown users all share one name, or a peer could
+   * get more of both by inventing users.
+   */
   #headerOf(bytes: Uint8Array): Pick<ForwardRequest, 'user' | 'requestId'> {
     const { user = '', requestId = '', clientAddress = '' } = decodeForwardHeader(bytes) ?? {};
     const isKnown = this.#options.auth.currentPrincipal(user, '', clientAddress) !== undefined;

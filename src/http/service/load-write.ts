@@ -25,7 +25,10 @@ interface WriteServices {
 /** Nothing was applied, but the text may still succeed on a copy of the database. */
 export class WriteRefused extends CodedError {}
 
-/** Limits of a request that do not hold for a copy. `bad_request` is one on its parameters. */
+/**
+ * Errors for exceeding the limits of one request, which do not apply to a load on a copy of the
+ * database. `bad_request` stands for the limits on parameters.
+ */
 const limitErrors: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'bad_request',
   'body_too_large',

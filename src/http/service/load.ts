@@ -36,7 +36,10 @@ interface LoadServices {
   readonly nowMs: () => number;
 }
 
-/** What a parameter takes of the memory account. Beside a whole script, the node holds more. */
+/**
+ * The bytes that each parameter counts against the memory account, which limits their number. A
+ * whole script needs more memory for each than a step does.
+ */
 const accountBytesPerValue = { step: 24, script: 64 };
 
 const stepOptions = { ...defaultOptions, timeoutMs: loadStepDeadlineMs };
@@ -240,7 +243,8 @@ const refusalOf = ({ error: reason, json }: DataResult, mayHaveFinished: boolean
     return new CodedError('bad_request', reason, { applied: 'no' });
   }
   if (!mayHaveFinished) return new CodedError('queue_full', reason, { applied: 'no' });
-  // Replicas remember only the latest load, and this one may have been the one before.
+  // Replicas remember only the latest load. This load may have finished, and been followed by
+  // another before its last step was repeated.
   const message = 'The response to the last step of the load was lost; check the database';
   return new CodedError('result_lost', message, { applied: 'unknown' });
 };

@@ -39,7 +39,10 @@ type LevelOutcome = Pick<DataResult, 'error' | 'raftIndex'>;
 const satisfied: LevelOutcome = { error: '', raftIndex: 0 };
 const stale: LevelOutcome = { error: 'stale read', raftIndex: 0 };
 
-/** As in rqlite, the client's timeout is meant for applying. Confirming leadership gets this. */
+/**
+ * The least time for confirming leadership, however short the client's timeout is. As in rqlite,
+ * that timeout is meant for applying entries.
+ */
 const confirmMsMin = 1000;
 /** How often a read that waits for a new leader's database looks for other reasons to stop. */
 const inheritedPollMs = 100;
@@ -215,7 +218,10 @@ export class Reads {
   }
 }
 
-/** A read that still yields rows is stopped between two chunks, which does not cost its reader. */
+/**
+ * The least time that a reader gets for a further chunk. A read that still yields rows then ends
+ * between two chunks at its deadline, so that its reader need not be killed.
+ */
 const chunkMsMin = 1000;
 
 const noSql = { texts: [], statements: [], schemaIndex: 0, access: 'read' } as const;

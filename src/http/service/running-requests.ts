@@ -33,7 +33,10 @@ export type RunningSql = RunningRequest & { readonly request: SqlRequest };
 export const hasSql = (running: RunningRequest): running is RunningSql =>
   'texts' in running.request;
 
-/** It is also the signal that cancels its job in a reader. It has at most one at a time. */
+/**
+ * A request from its admission to its end. It also serves as the signal that cancels its job in a
+ * reader, of which it has at most one at a time.
+ */
 export class RunningRequest implements JobSignal {
   readonly caller: Caller;
   /** Only `shortenBulkStep` replaces it. */
@@ -153,7 +156,7 @@ export class RunningRequest implements JobSignal {
   /** Waits for the client to ask for the next chunk. */
   restOfResult(next: RestOfResult['next']): RestOfResult {
     this.state = 'sending';
-    // They would keep the chunk in memory.
+    // The callback refers to the promise of the last step, and so would keep its chunk in memory.
     this.#interrupt = undefined;
     this.#sendingSinceMs = this.#nowMs();
     return { next, close: () => this.abort(resultClosed) };
@@ -185,8 +188,8 @@ export class RunningRequest implements JobSignal {
 const resultClosed = new CodedError('killed', 'The rest of the result was discarded');
 
 /**
- * A caller who has lost access must still give up its load's write lock, or its transaction. For
- * that, its baton has to be checked.
+ * These requests are allowed even after the caller has lost access, because they free the writer or
+ * the write lock of a load. `transaction-claim` checks the baton before a rollback.
  */
 const releasesWriter = (request: DataRequest): boolean =>
   request.kind === 'transaction-rollback' ||
@@ -195,7 +198,10 @@ const releasesWriter = (request: DataRequest): boolean =>
 
 const nobody = new Principal('', { permissions: new Set() });
 
-/** What waits for the writer or a quorum. The many quick steps of transactions would hide that. */
+/**
+ * The kinds that count in `writeDurations`: those that wait for the writer or a quorum. The many
+ * quick steps within transactions would hide these waits.
+ */
 const timedKinds: ReadonlySet<DataRequest['kind']> = new Set([
   'execute',
   'request',

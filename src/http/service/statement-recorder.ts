@@ -119,7 +119,7 @@ const normalize = (text: string, hidden: HiddenQuotes): string => {
   return copyOf(isLong ? `${line.slice(0, statementCharactersMax)}…` : line);
 };
 
-/** One more character shows that the text is truncated. */
+/** Keeps one character beyond the limit, so that later code can tell that the text was cut. */
 const scannedText = (sql: RecordedSql, text: number): string =>
   (sql.hasPrepareError ? sql.analyzedTexts : sql.texts)[text]?.slice(0, scannedCharactersMax + 1) ??
   '';

@@ -60,8 +60,8 @@ export const runTransactionStep = async (
   const { kind, transactionId } = running.request;
   if (kind === 'transaction-open') return openAndRun(services, running);
   if (kind === 'describe' && transactionId === undefined) return describe(authorizer, running, {});
-  // The node runs one step at a time too, but tells any number of them about the transaction's
-  // schema changes, which can have megabytes.
+  // Refuse parallel steps here, although the node also runs only one at a time. Before that, the
+  // node would send each of them the transaction's schema changes, which can have megabytes.
   const key = `${transactionId} ${running.caller.user}`;
   const other = stepsInProgress.get(key);
   if (other !== undefined) return refuseParallelStep(backend, running, other);
@@ -106,9 +106,10 @@ const openAndRun = async (services: StepServices, running: RunningSql): Promise<
 };
 
 /**
- * Few transactions change the schema, so a step is first authorized for the committed one. If that
- * is wrong, the node runs nothing and returns the state of the transaction. Its later steps are not
- * guessed: each guess would make the reader undo the schema changes, and then repeat them all.
+ * Few transactions change the schema, so a step is first authorized for the committed schema. If
+ * the transaction has changed it, the node runs nothing and returns those changes, and the step is
+ * authorized again. Later steps of that transaction skip the first try, for which the reader would
+ * have to undo the schema changes, and then apply them all again.
  */
 const runStatements = async (services: StepServices, running: RunningSql): Promise<DataResult> => {
   const { backend, authorizer, migration } = services;

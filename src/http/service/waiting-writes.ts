@@ -1,12 +1,16 @@
-// Keeps memory for the transaction that holds the writer. Writes that wait for that transaction
-// cannot end before it does. If they filled the account, its next statement would be refused, and
-// all of them would have waited in vain. So they are refused first.
+// Reserves a part of the memory account (memory-account.ts) for the transaction that holds the
+// writer. Writes that wait for the writer keep their memory until that transaction ends. If they
+// filled the account, the transaction's next statement would be refused, and they would all have
+// waited in vain. So further waiting writes are refused before the account is full.
 
 import { CodedError } from '#base/errors.ts';
 import { guaranteedBytes } from '#http/memory-account.ts';
 import type { RunningRequest } from './running-requests.ts';
 
-/** One user can have seven eighths of the account, so this leaves a quarter to its transaction. */
+/**
+ * The share of the account for waiting writes. One user may have seven eighths of the account, so a
+ * quarter remains even if the transaction belongs to the same user.
+ */
 const accountShare = 5 / 8;
 /** A follower has at most 4,096 calls open to the leader, and the transaction needs one of them. */
 const countMax = 3072;
@@ -44,7 +48,10 @@ export class WaitingWrites {
     else if ((kind === 'execute' || kind === 'request') && this.#hasTransaction) this.#add(running);
   }
 
-  /** Without one, the queue drains by itself, and a burst may use all of the account. */
+  /**
+   * Whether a transaction may hold the writer, or waits for it. Otherwise the queue drains by
+   * itself, and a burst of writes may use the whole account.
+   */
   get #hasTransaction(): boolean {
     return this.#waitingBegins > 0 || this.#nowMs() < this.#heldUntilMs;
   }
@@ -59,7 +66,8 @@ export class WaitingWrites {
     const bytesMax = accountShare * charge.accountBytes;
     const bytes = Math.max(charge.bytes, Math.ceil(bytesMax / countMax));
     const holdsLittle = (this.#bytesByUser.get(user) ?? 0) + bytes <= guaranteedBytes;
-    // The largest write exceeds the share by itself, and would never run beside transactions.
+    // One write can be larger than the share, and could then never run beside transactions. So any
+    // write is admitted while the others hold little.
     const isOnlyLargeOne = this.#bytes <= guaranteedBytes;
     if (this.#bytes + bytes > bytesMax && !holdsLittle && !isOnlyLargeOne) {
       throw new CodedError(

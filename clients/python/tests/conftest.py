@@ -4,9 +4,20 @@ import os
 from urllib.parse import urlsplit
 
 import pytest
+from hypothesis import HealthCheck, settings
 from relay import Relay
 
 import stockadedb
+
+settings.register_profile(
+    "stockade",
+    max_examples=int(os.environ.get("EXAMPLES", 60)),
+    derandomize=True,
+    database=None,
+    deadline=None,
+    suppress_health_check=list(HealthCheck),
+)
+settings.load_profile("stockade")
 
 
 @pytest.fixture(scope="session")

@@ -2,19 +2,23 @@
 
 import contextlib
 import json
-import os
 import sqlite3
+import ssl
 import sys
+import time
+import urllib.request
+import uuid
 
 import pytest
-from hypothesis import HealthCheck, given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 import stockadedb
 from stockadedb import batches
 
 SCHEMA = """
-    DROP TABLE IF EXISTS item; DROP TABLE IF EXISTS audit;
+    DROP TABLE IF EXISTS item; DROP TABLE IF EXISTS audit; DROP TABLE IF EXISTS marker;
+    CREATE TABLE marker (v);
     CREATE TABLE item (id INTEGER PRIMARY KEY, v UNIQUE CHECK (v IS NOT 13), up REFERENCES item);
     CREATE TABLE audit (id INTEGER PRIMARY KEY, v, last);
     CREATE TRIGGER check_item AFTER INSERT ON item BEGIN
@@ -24,7 +28,12 @@ SCHEMA = """
         SELECT RAISE(IGNORE) WHERE new.v = 16;
     END;
 """
-EMPTY = "DELETE FROM item; DELETE FROM audit"
+EMPTY = "DELETE FROM item; DELETE FROM audit; DELETE FROM marker"
+#: `quote` keeps the type of a value in JSON.
+DUMPS = [
+    "SELECT id, quote(v), quote(up) FROM item",
+    "SELECT id, quote(v), quote(last) FROM audit",
+]
 #: In Python 3.10 and 3.13.0, the `executemany` of `sqlite3` fails with this clause.
 RETURNING = " RETURNING id" if (3, 11) <= sys.version_info < (3, 12) else ""
 
@@ -75,37 +84,56 @@ def observe(connection, call):
     return seen, connection.in_transaction, repr(tables)
 
 
+def read_replica(login, url, marker):
+    """The rows of `DUMPS` in a node's own database, once that has the marker."""
+    request = urllib.request.Request(
+        f"{url}/db/query?level=none",
+        json.dumps([["SELECT 1 FROM marker WHERE v = ?", marker], *DUMPS]).encode(),
+        {"Authorization": f"Bearer {login['token']}", "Content-Type": "application/json"},
+    )
+    context = ssl.create_default_context(cafile=login["ca"])
+    deadline = time.monotonic() + 60
+    while time.monotonic() < deadline:
+        with urllib.request.urlopen(request, timeout=60, context=context) as response:
+            found, *dumps = json.load(response)["results"]
+        if "values" in found:
+            return [[tuple(row) for row in dump.get("values", [])] for dump in dumps]
+    raise TimeoutError(f"{url} has not applied the marker: {found}")
+
+
 @pytest.fixture(scope="module")
 def schema(login):
     with contextlib.closing(stockadedb.connect(**login, foreign_keys=False)) as db:
         db.executescript(SCHEMA)
 
 
-@settings(
-    max_examples=int(os.environ.get("EXAMPLES", 60)),
-    derandomize=True,
-    database=None,
-    deadline=None,
-    suppress_health_check=list(HealthCheck),
-)
 @given(
     st.sampled_from(["", "", None]),
     st.sampled_from([900, 10**6]),
     st.lists(calls, min_size=2, max_size=6),
 )
 def test_the_same_rows_have_the_same_effects(login, schema, isolation_level, bytes_max, series):
-    expected = sqlite3.connect(":memory:", isolation_level=isolation_level)
-    expected.executescript(f"PRAGMA foreign_keys=ON; {SCHEMA}")
-    actual = stockadedb.connect(**login, isolation_level=isolation_level)
-    with (
-        contextlib.closing(expected),
-        contextlib.closing(actual),
-        pytest.MonkeyPatch.context() as patch,
-    ):
-        patch.setattr(batches, "_BYTES_MAX", bytes_max)
-        actual.executescript(EMPTY)
-        for call in [*series, "COMMIT"]:
-            assert observe(actual, call) == observe(expected, call), call
+    urls = login["urls"].split(",")
+    # With one address the client cannot go to the leader, so followers forward its requests too.
+    for url in urls:
+        expected = sqlite3.connect(":memory:", isolation_level=isolation_level)
+        expected.executescript(f"PRAGMA foreign_keys=ON; {SCHEMA}")
+        actual = stockadedb.connect(**{**login, "urls": url}, isolation_level=isolation_level)
+        with (
+            contextlib.closing(expected),
+            contextlib.closing(actual),
+            pytest.MonkeyPatch.context() as patch,
+        ):
+            patch.setattr(batches, "_BYTES_MAX", bytes_max)
+            actual.executescript(EMPTY)
+            for call in [*series, "COMMIT"]:
+                assert observe(actual, call) == observe(expected, call), (url, call)
+            marker = uuid.uuid4().hex
+            with actual:
+                actual.execute("INSERT INTO marker VALUES (?)", [marker])
+            final_rows = [expected.execute(sql).fetchall() for sql in DUMPS]
+            for replica in urls:
+                assert read_replica(login, replica, marker) == final_rows, (url, replica)
 
 
 @pytest.fixture

@@ -1,13 +1,12 @@
 """Sends the same calls to `sqlite3` and to this module, and compares all that they show."""
 
 import contextlib
-import os
 import sqlite3
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from hypothesis import HealthCheck, example, given, settings
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 import stockadedb
@@ -118,13 +117,6 @@ def run(sql):
     return ("execute", sql, ())
 
 
-@settings(
-    max_examples=int(os.environ.get("EXAMPLES", 60)),
-    derandomize=True,
-    database=None,
-    deadline=None,
-    suppress_health_check=list(HealthCheck),
-)
 @given(st.sampled_from(MODES), st.lists(calls, min_size=6, max_size=14))
 @example({}, [run("SAVEPOINT a"), run("INSERT INTO parent (v) VALUES (1)"), run("RELEASE a")])
 @example({}, [run("BEGIN"), run("SAVEPOINT a"), run("RELEASE a"), run("ROLLBACK TO a")])

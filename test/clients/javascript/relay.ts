@@ -64,9 +64,12 @@ export class Relay implements Disposable {
 
   /** Sends the first pipeline that matches again, as a proxy that has held it for long would. */
   async replay(pattern: RegExp): Promise<void> {
-    const [incoming, pipeline] =
-      [...this.#pipelines].find(([, body]) => pattern.test(String(body))) ?? assert.fail();
-    await buffer(await this.#send(incoming, pipeline));
+    await buffer(await this.#send(...this.find(pattern)));
+  }
+
+  /** The request and the body of the first pipeline that matches. */
+  find(pattern: RegExp): readonly [IncomingMessage, Buffer] {
+    return [...this.#pipelines].find(([, body]) => pattern.test(String(body))) ?? assert.fail();
   }
 
   /** Forwards later requests to another cluster. */

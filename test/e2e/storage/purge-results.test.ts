@@ -7,6 +7,7 @@ import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { gunzipSync } from 'node:zlib';
 import { runNodes } from '#test/clients/javascript/nodes.ts';
+import { Relay } from '#test/clients/javascript/relay.ts';
 import { optionsOf } from '#test/clients/javascript/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
@@ -14,8 +15,7 @@ import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
 import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
 import { eventually } from '#test/harness/wait.ts';
-import { execute } from '#test/http/hrana/client.ts';
-import { Call, fetchMark, type Post } from '#test/http/hrana/repeatable-client.ts';
+import { type Post, sendAttempt } from '#test/http/hrana/repeatable-client.ts';
 import { clients, installWithPrisma } from '#test/orms/install.ts';
 import { createEntriesSql } from '#test/orms/traffic.ts';
 import { filesWith } from '#test/support/secret-files.ts';
@@ -26,31 +26,37 @@ const address = 'erased@example.com';
 
 /** An election would fail a purge. */
 const prepare = async (t: TestContext, settings = ''): Promise<Cluster> => {
+  await installWithPrisma();
   const steady = `raft: { electionMs: ${steadyElectionMs} }\n`;
   const cluster = await Cluster.withoutNodes(3, steady + settings);
   t.after(() => cluster.remove());
   return cluster;
 };
 
-const postTo =
-  (cluster: Cluster, at: number): Post =>
-  (body, headers) =>
-    cluster.request(at, '/v3/repeatable', { body, headers });
-
 const purge = async (cluster: Cluster): Promise<string> => {
   const args = ['purge', '--force', '--data', cluster.node(0).directory];
   return (await cluster.command(args).expectExit()).stdout;
 };
 
-/** Deletes the address as Prisma does, and adds a row that the same request would delete. */
-const deleteRepeatably = async (cluster: Cluster): Promise<Call> => {
-  await cluster.execute(0, [['INSERT INTO Entry (id, call) VALUES (100, ?)', address]]);
-  const mark = await fetchMark(postTo(cluster, 0));
-  const call = new Call([execute('DELETE FROM Entry WHERE id = 100 RETURNING *')], { mark });
-  assert.match(JSON.stringify(await call.first(postTo(cluster, 0))), new RegExp(address));
-  await cluster.execute(0, ["INSERT INTO Entry (id, call) VALUES (100, 'successor')"]);
-  return call;
+/**
+ * Stores and deletes the address with Prisma, and adds a row that the same request would delete.
+ * The result sends that request again to a node, with some other headers, and returns its codes.
+ */
+const deleteWithPrisma = async (cluster: Cluster) => {
+  await cluster.execute(0, [createEntriesSql]);
+  using relay = await Relay.start(cluster);
+  const options = JSON.stringify({ ...optionsOf(cluster), urls: [relay.url] });
+  await promisify(execFile)(process.execPath, [join(clients, 'erase.mjs'), options, address]);
+  await cluster.execute(0, ["INSERT INTO Entry (id, call) VALUES (1, 'successor')"]);
+  const [request, pipeline] = relay.find(/DELETE/);
+  const original = request.headers as Record<string, string>;
+  return async (at: number, changes: Record<string, string>): Promise<string> => {
+    const post: Post = (body, headers) => cluster.request(at, '/v3/repeatable', { body, headers });
+    return (await sendAttempt(post, String(pipeline), { ...original, ...changes })).codes;
+  };
 };
+
+const asRepeat = { 'stockade-repeat': '1', 'stockade-attempt': '2' };
 
 const assertSuccessorStays = async (cluster: Cluster): Promise<void> => {
   for (const at of cluster.indexes)
@@ -61,7 +67,6 @@ const hasAddress = (cluster: Cluster): readonly boolean[] =>
   cluster.indexes.map((at) => filesWith([address], cluster.node(at).directory).length > 0);
 
 test("after Prisma's delete() and a purge, no node and no new backup has the row", async (t) => {
-  await installWithPrisma();
   const directory = temporaryDirectory(t);
   const [store, storeFile] = [join(directory, 'store'), join(directory, 'store.json')];
   mkdirSync(store);
@@ -70,10 +75,7 @@ test("after Prisma's delete() and a purge, no node and no new backup has the row
   const cluster = await prepare(t, backups);
   await runNodes(cluster, cluster.indexes);
   await cluster.transferTo(0);
-  await cluster.execute(0, [createEntriesSql]);
-  const erase = [join(clients, 'erase.mjs'), JSON.stringify(optionsOf(cluster)), address];
-  await promisify(execFile)(process.execPath, erase);
-  const call = await deleteRepeatably(cluster);
+  const resend = await deleteWithPrisma(cluster);
 
   const output = await purge(cluster);
   assert.match(output, /^n1: purged\nn2: purged\nn3: purged\n/);
@@ -87,8 +89,11 @@ test("after Prisma's delete() and a purge, no node and no new backup has the row
   const newest = gunzipSync(readFileSync(join(store, names.sort().at(-1) ?? '')));
   assert.deepEqual([newest.includes('successor'), newest.includes(address)], [true, false]);
 
-  assert.equal((await call.repeat(postTo(cluster, 1))).codes, 'RESULT_LOST ok');
+  assert.equal(await resend(1, asRepeat), 'RESULT_LOST ok');
   await assertSuccessorStays(cluster);
+  // Only its key has kept the request from deleting the successor.
+  assert.equal(await resend(1, { 'idempotency-key': 'another' }), 'ok ok');
+  assert.deepEqual(await cluster.queryReplica(0, 'SELECT call FROM Entry'), []);
 
   // This key has the form that the server gives to those of our clients.
   const headers = { 'idempotency-key': 'customer/0' };
@@ -104,14 +109,13 @@ test(
     const old = programOfCommit(previousRelease);
     await Promise.all([runNodes(cluster, [0, 1]), runNodes(cluster, [2], old)]);
     await cluster.transferTo(0);
-    await cluster.execute(0, [createEntriesSql]);
-    const call = await deleteRepeatably(cluster);
+    const resend = await deleteWithPrisma(cluster);
     assert.match(await purge(cluster), /results of recent writes.* on n3, until you upgrade/);
     assert.deepEqual(hasAddress(cluster), [false, false, true]);
 
-    assert.equal((await call.repeat(postTo(cluster, 2))).codes, 'RESULT_LOST ok');
+    assert.equal(await resend(2, asRepeat), 'RESULT_LOST ok');
     await cluster.transferTo(2);
-    assert.equal((await call.repeat(postTo(cluster, 2))).codes, 'ok ok');
+    assert.equal(await resend(2, asRepeat), 'ok ok');
     await assertSuccessorStays(cluster);
     await assertReplicasMatch(cluster);
   },

@@ -15,6 +15,20 @@ export interface Answer {
   readonly mark: string;
 }
 
+export const sendAttempt = async (
+  post: Post,
+  body: string,
+  sent: Record<string, string>,
+): Promise<Answer> => {
+  const { text, headers } = await post(body, sent);
+  const { code, applied, retry, results = [], baton = null } = JSON.parse(text);
+  const codes =
+    code === undefined
+      ? codesOf(results).join(' ')
+      : `${code} ${applied} ${retry ? 'retry' : 'final'}`;
+  return { codes, results, baton, mark: String(headers['stockade-mark']) };
+};
+
 let keyCount = 0;
 
 /** One request of a client. A `close` follows its `requests`, unless it `staysOpen`. */
@@ -33,21 +47,11 @@ export class Call {
   }
 
   first(post: Post, headers: Record<string, string> = {}): Promise<Answer> {
-    return this.#send(post, { ...this.#headers, ...headers });
+    return sendAttempt(post, this.#body, { ...this.#headers, ...headers });
   }
 
   repeat(post: Post): Promise<Answer> {
-    return this.#send(post, { ...this.#headers, 'stockade-repeat': '1' });
-  }
-
-  async #send(post: Post, sent: Record<string, string>): Promise<Answer> {
-    const { text, headers } = await post(this.#body, sent);
-    const { code, applied, retry, results = [], baton = null } = JSON.parse(text);
-    const codes =
-      code === undefined
-        ? codesOf(results).join(' ')
-        : `${code} ${applied} ${retry ? 'retry' : 'final'}`;
-    return { codes, results, baton, mark: String(headers['stockade-mark']) };
+    return sendAttempt(post, this.#body, { ...this.#headers, 'stockade-repeat': '1' });
   }
 }
 

@@ -1,6 +1,7 @@
 """Eight threads move money with SQLAlchemy's ORM until standard input ends.
 
 It prints a line for each attempt: the thread, the name of the transfer, and its outcome.
+Between transfers, each thread sends a statement and a batch, whose lines begin with `plain`.
 """
 
 import os
@@ -54,13 +55,28 @@ def transfer(name):
     return "committed"
 
 
+def record_without_transaction(db, names):
+    """Transfers from an account to itself. The module alone must get these through a fault."""
+    sql = "INSERT INTO transfer (name, source, target) VALUES (?, 0, 0)"
+    try:
+        db.execute(sql, names[:1])
+        db.executemany(sql, [[name] for name in names[1:]])
+    except stockadedb.Error as error:
+        return repr(error)
+    return "committed"
+
+
 def work(number):
+    db = stockadedb.connect(**login, isolation_level=None)
     name = uuid.uuid4().hex
     while not is_done.wait(0.2):
         outcome = transfer(name)
         os.write(1, f"{number} {name} {outcome}\n".encode())
         if outcome != "retry":
             name = uuid.uuid4().hex
+        names = [uuid.uuid4().hex for _ in range(3)]
+        outcome = record_without_transaction(db, names)
+        os.write(1, "".join(f"plain {one} {outcome}\n" for one in names).encode())
 
 
 if __name__ == "__main__":

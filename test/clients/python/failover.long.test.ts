@@ -1,16 +1,19 @@
-// Eight threads or tasks of SQLAlchemy's ORM move money, while leaders die or stop.
+// Eight threads or tasks of SQLAlchemy's ORM move money, while leaders die, stop or are upgraded.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
 import { allNodes, prepareNodes, runNodes, stopNode } from '#test/clients/javascript/nodes.ts';
+import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
+import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { processTreeOf, sendSignal } from '#test/e2e/support/process-tree.ts';
 import { type Cluster, waitUntilReady } from '#test/harness/cluster.ts';
 import { eventually } from '#test/harness/wait.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 import { installPython, needsPython, python, sources, variablesOf } from './python.ts';
 
+const needsRelease = needsPython.skip ? needsPython : requiresCommit(previousRelease);
 const threads = 8;
 
 /** Each balance follows from the transfers, unless an update was lost. */
@@ -18,10 +21,10 @@ const differencesSql = `SELECT id FROM account WHERE balance <>
   (SELECT total(target = account.id) - total(source = account.id) FROM transfer)`;
 
 /** Starts three nodes, and a program that prints a line for each attempt at a transfer. */
-const startTransfers = async (t: TestContext, program: string) => {
+const startTransfers = async (t: TestContext, program: string, server?: string) => {
   await installPython();
   const cluster = await prepareNodes(t);
-  await runNodes(cluster, allNodes);
+  await runNodes(cluster, allNodes, server);
   const application = spawn(python, [program], {
     cwd: sources,
     env: variablesOf(cluster),
@@ -35,7 +38,9 @@ const startTransfers = async (t: TestContext, program: string) => {
     attempts.push({ thread, name, outcome: outcome.join(' ') });
   });
   const committedSince = (start: number) =>
-    attempts.slice(start).filter(({ outcome }) => outcome === 'committed');
+    attempts
+      .slice(start)
+      .filter(({ thread, outcome }) => thread !== 'plain' && outcome === 'committed');
   const waitForProgress = (start = attempts.length) =>
     eventually('each thread commits', async () => {
       assert.equal(application.exitCode, null);
@@ -91,6 +96,28 @@ test('no transfer is lost or doubled, and each error is true', needsPython, asyn
   assert.deepEqual([...names.keys()], ['committed']);
   await assertStored(cluster, names.get('committed') ?? []);
 });
+
+test(
+  'no statement or batch fails in an upgrade from the previous release',
+  needsRelease,
+  async (t) => {
+    const old = programOfCommit(previousRelease);
+    const { cluster, waitForProgress, finish } = await startTransfers(t, 'tests/transfers.py', old);
+    // Each node stops as the leader, so an old node leads new ones, and a new node an old one.
+    for (const at of allNodes) {
+      await cluster.transferTo(at);
+      await waitForProgress();
+      await stopNode(cluster, at, 'SIGTERM');
+      await runNodes(cluster, [at]);
+      await cluster.transferTo(at);
+      await waitForProgress();
+    }
+    const names = await finish();
+    names.delete('retry');
+    assert.deepEqual([...names.keys()], ['committed']);
+    await assertStored(cluster, names.get('committed') ?? []);
+  },
+);
 
 test('an async engine survives two kills while tasks are cancelled', needsPython, async (t) => {
   const { cluster, killLeader, finish } = await startTransfers(t, 'tests/async_transfers.py');

@@ -79,12 +79,13 @@ test("after Prisma's delete() and a purge, no node and no new backup has the row
 
   const output = await purge(cluster);
   assert.match(output, /^n1: purged\nn2: purged\nn3: purged\n/);
-  assert.deepEqual(hasAddress(cluster), [false, false, false]);
   const index = Number(/before entry (\d+)/.exec(output)?.[1]);
   await eventually('the backup is stored', async () => {
     const { backups } = JSON.parse((await cluster.request(0, '/status')).text);
-    return backups.last_stored?.index >= index;
+    return backups.last_stored?.index >= index && backups.running === null;
   });
+  // A running backup removes files, on which the search would fail.
+  assert.deepEqual(hasAddress(cluster), [false, false, false]);
   const names = readdirSync(store).filter((name) => name.endsWith('.sqlite.gz'));
   const newest = gunzipSync(readFileSync(join(store, names.sort().at(-1) ?? '')));
   assert.deepEqual([newest.includes('successor'), newest.includes(address)], [true, false]);

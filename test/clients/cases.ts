@@ -93,7 +93,7 @@ const tryCase = async (
   const actual = await perform({ call, isFirst, url: server.url, ca, token, timeoutMs });
   const leftMs = server.attempts.map(({ headers }) => Number(headers['stockade-timeout-ms']));
   const wasLate = attempts.length > 0 && !((leftMs[attempts.length - 1] ?? 0) > timeoutMs / 2);
-  // A stall of the client's process shows only in the outcome. A wrong rule fails at every deadline.
+  // A stall of the client shows only in the outcome. A wrong rule fails at every deadline.
   const isRushed = expires && (wasLate || server.slowestMs > timeoutMs / 4 || actual !== outcome);
   if (isRushed && timeoutMs < 32 * shortMs) return false;
 

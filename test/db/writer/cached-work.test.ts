@@ -68,11 +68,16 @@ test('with change capture, a commit that plans a batch again costs what its entr
   const changes = { retainedBytes: 1_000_000, onProblem: assert.ifError };
   const schema = 'CREATE TABLE empty(a); CREATE VIRTUAL TABLE t USING fts5(a)';
   const replicas = new Replicas(t, schema, true, { changes });
-  const texts = Array.from({ length: 9 }, (_, at) => `INSERT INTO t VALUES (${slowToPlan(at)})`);
-  for (const text of texts) replicas.send([text]);
+  const texts: string[] = [];
+  // Several times what the caches may save, however fast the machine is.
+  for (let coldMs = 0; coldMs < 2000; ) {
+    const text = `INSERT INTO t VALUES (${slowToPlan(texts.length)})`;
+    texts.push(text);
+    coldMs += cpuMsOf(() => replicas.send([text]));
+  }
   const [, result] = replicas.execute([['INSERT INTO t VALUES (1)'], texts]);
   assert.ok(result?.kind === 'executed');
   const cpuMs = result.findings.execution?.cpuMs ?? 0;
   const commitMs = cpuMsOf(() => replicas.leader.commit());
-  assert.ok(cpuMs > (commitMs - 250) / 4, `${cpuMs} of ${commitMs} ms`);
+  assert.ok(cpuMs > commitMs / 4, `${cpuMs} of ${commitMs} ms`);
 });

@@ -59,11 +59,9 @@ export const connection = (options: ConnectionOptions): Connection => {
     const call = new Call(session, pipeline, timeoutMs);
     // A transaction takes no slot, because all of them may be held by writes that wait for it.
     // The wait for a slot needs no timer: the calls ahead of this one have earlier deadlines.
-    const outcome = await (purpose === 'read' || purpose === 'write'
-      ? slots[purpose].run(() => call.run())
-      : call.run());
-    if ((purpose === 'write' || purpose === 'commit') && 'results' in outcome) noteWrite(outcome);
-    return outcome;
+    const pending =
+      purpose === 'read' || purpose === 'write' ? slots[purpose].run(() => call.run()) : call.run();
+    return purpose === 'write' || purpose === 'commit' ? noteWrite(pending) : pending;
   };
 
   const fetch = async (request: Request): Promise<Response> => {

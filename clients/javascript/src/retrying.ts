@@ -1,7 +1,8 @@
 // Runs a transaction again after an error which says that nothing of it was committed.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
-import type { Results, StreamResult } from './pipeline.ts';
+import type { Outcome } from './call.ts';
+import type { StreamResult } from './pipeline.ts';
 
 const retryableCodes: ReadonlySet<unknown> = new Set([
   'TRANSACTION_CLOSED',
@@ -25,21 +26,33 @@ interface Wrapper {
 
 /** One call of the function that `retrying` was given. */
 interface Run {
-  hasCommitted: boolean;
+  /** Its commits and other writes that have changed data, or may have, or still may. */
+  writeCount: number;
 }
 
 /** The runs that surround the current code, outermost first. */
 const activeRuns = new AsyncLocalStorage<readonly Run[]>();
 
-const hasSucceeded = ({ type, response }: StreamResult): boolean =>
-  type === 'ok' && response?.result?.step_errors?.some(Boolean) !== true;
+const errorsOf = ({ error, response }: StreamResult) =>
+  response?.result?.step_errors ?? [error ?? null];
+
+/** Any other error may come after a change, as in a script, or leave the outcome unknown. */
+const hasChangedNothing = (outcome: Outcome): boolean =>
+  ('results' in outcome ? outcome.results.flatMap(errorsOf) : [outcome]).some((error) =>
+    retryableCodes.has(error?.code),
+  );
 
 /**
- * Call it with the response to each commit, and to each write outside a transaction. A later error
- * speaks only of its own call, and running the function again would repeat what has committed.
+ * Call it as each commit begins, and each write outside a transaction. The error of another call
+ * says nothing of this one, which running the function again would repeat. It counts from the
+ * start, because the function may fail while it is in progress.
  */
-export const noteWrite = ({ results }: Results): void => {
-  for (const run of activeRuns.getStore() ?? []) run.hasCommitted ||= results.every(hasSucceeded);
+export const noteWrite = async (pending: Promise<Outcome>): Promise<Outcome> => {
+  const runs = activeRuns.getStore() ?? [];
+  for (const run of runs) run.writeCount += 1;
+  const outcome = await pending;
+  for (const run of runs) if (hasChangedNothing(outcome)) run.writeCount -= 1;
+  return outcome;
 };
 
 /**
@@ -48,7 +61,7 @@ export const noteWrite = ({ results }: Results): void => {
  * `@libsql/client`, Drizzle, Kysely and Prisma.
  *
  * @param transaction runs one whole transaction. It is not called again once it has committed one,
- *   or made a write outside one.
+ *   or begun a write outside one.
  * @param attempts how often it is called at most
  * @throws any other error at once, or that of the last attempt
  *
@@ -60,7 +73,7 @@ export const retrying = async <Result>(
   attempts = 3,
 ): Promise<Result> => {
   for (let attempt = 1; ; attempt++) {
-    const run = { hasCommitted: false };
+    const run = { writeCount: 0 };
     try {
       // An ORM's query starts only when it is awaited, which must happen within the run.
       return await activeRuns.run(
@@ -68,7 +81,7 @@ export const retrying = async <Result>(
         async () => await transaction(),
       );
     } catch (error) {
-      const mayRetry = !run.hasCommitted && retryableCodes.has(codeOf(error as Wrapper));
+      const mayRetry = run.writeCount === 0 && retryableCodes.has(codeOf(error as Wrapper));
       if (!mayRetry || !(attempt < attempts)) throw error;
     }
   }

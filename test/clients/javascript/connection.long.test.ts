@@ -80,15 +80,41 @@ test('retrying never repeats a function that has committed something', async () 
     await tx.commit();
     await tx.execute('SELECT 1');
   };
-  const writeBeforeLoss = async () => {
-    await retrying(() => db.execute(insert('retried')));
+  const useAfterRollback = async () => {
     const tx = await db.transaction();
     await tx.rollback();
     await tx.commit();
   };
-  for (const work of [useAfterCommit, writeBeforeLoss])
+  const writeBeforeLoss = async () => {
+    await retrying(() => db.execute(insert('retried')));
+    await useAfterRollback();
+  };
+  const halfScriptBeforeLoss = async () => {
+    await assert.rejects(db.executeMultiple(`${insert('retried')}; CREATE TABLE t (id)`));
+    await useAfterRollback();
+  };
+  for (const work of [useAfterCommit, writeBeforeLoss, halfScriptBeforeLoss])
     await assert.rejects(retrying(work), { code: 'TRANSACTION_CLOSED' });
-  assert.equal((await stored('retried')).length, 2);
+
+  // The token function holds the write until `retrying` has ended.
+  const [asked, token] = [Promise.withResolvers<void>(), Promise.withResolvers<string>()];
+  const late = connect({
+    ...options,
+    token: () => {
+      asked.resolve();
+      return token.promise;
+    },
+  });
+  const writes: Promise<unknown>[] = [];
+  const writeDuringLoss = async () => {
+    writes.push(late.execute(insert('retried')));
+    await asked.promise;
+    await useAfterRollback();
+  };
+  await assert.rejects(retrying(writeDuringLoss), { code: 'TRANSACTION_CLOSED' });
+  token.resolve(options.token);
+  await Promise.all(writes);
+  assert.equal((await stored('retried')).length, 4);
 });
 
 test('PEM text works whatever a variable has done to its line breaks', async () => {

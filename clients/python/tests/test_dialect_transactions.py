@@ -166,12 +166,13 @@ def test_a_migration_that_foreign_keys_stop_names_the_option(db, engine, clause)
     assert content_of(db) == ([("t",), ("u",)], 1)
 
 
-def test_the_commit_that_pandas_sends_after_a_failure_keeps_the_old_table(db, engine):
+@pytest.mark.parametrize("sql", ["DROP TABLE t", "INSERT INTO t VALUES (1, 0)"])
+def test_the_commit_that_pandas_sends_after_a_failure_keeps_the_old_table(db, engine, sql):
     """tools/clients has the same case with pandas itself."""
-    to_sql = """
+    to_sql = f"""
 with contextlib.closing(contextlib.ExitStack()) as stack:
     connection = stack.enter_context(engine.begin())
-    connection.exec_driver_sql("DROP TABLE t")
+    connection.exec_driver_sql({sql!r})
     raise KeyError"""
     with pytest.raises(KeyError):
         exec(to_sql, {"__name__": "pandas.io.sql", "contextlib": contextlib, "engine": engine})

@@ -94,7 +94,7 @@ def commit(connection: Any, session: Session) -> None:
     """SQLAlchemy sends no rollback after a failed commit, and would pool the connection."""
     notes = _notes_of(session)
     _cancel_warning(notes)
-    if notes.has_ddl and (failure := _failure_of_pandas()):
+    if failure := _failure_of_pandas():
         connection.rollback()
         raise failure
     try:
@@ -155,7 +155,8 @@ def _advise_about_foreign_keys(error: sqlite3.Error) -> None:
 def _failure_of_pandas() -> BaseException | None:
     """The exception that is leaving `to_sql`, if there is one.
 
-    pandas commits even then, which would keep the DROP TABLE of `if_exists="replace"`.
+    pandas commits even then, which would keep the first chunks of its rows, and the DROP TABLE or
+    DELETE that has removed the old ones.
     """
     _, error, trace = sys.exc_info()
     is_in_pandas = trace is not None and trace.tb_frame.f_globals.get("__name__") == "pandas.io.sql"

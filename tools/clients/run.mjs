@@ -344,9 +344,11 @@ const checkOwnClient = async () => {
     const nock = tool === 'nock' ? [] : [`nock@${versions['nock-14']}`];
     const packages = [tarball, '@libsql/client@0.18.0', `${tool}@${versions[name]}`, ...nock];
     const project = join(directory, name);
+    // Node.js and Bun need their scripts, and `npm run` passes on this project's `ignore-scripts`.
+    const options = ['--ignore-scripts=false', '--no-audit', '--no-fund'];
     await checkClient(
       name,
-      [['npm', 'install', '--prefix', project, '--no-audit', '--no-fund', ...packages]],
+      [['npm', 'install', '--prefix', project, ...options, ...packages]],
       () => [node, join(here, 'check-own-client.ts'), tool, project, join(directory, 'cluster')],
     );
   }

@@ -88,7 +88,7 @@ def test_a_block_is_retryable_only_if_it_has_committed_nothing(db, login, first,
 @pytest.mark.parametrize("detect_types", range(4))
 @pytest.mark.parametrize("text_factory", [str, bytes])
 def test_values_are_converted_as_in_sqlite3(db, login, monkeypatch, detect_types, text_factory):
-    monkeypatch.setitem(sqlite3.converters, "RAW", lambda value: [value])
+    monkeypatch.setitem(stockadedb.converters, "RAW", lambda value: [value])
     seen = []
     for connection in (
         sqlite3.connect(":memory:", detect_types=detect_types),
@@ -111,7 +111,7 @@ def test_the_harmless_arguments_of_sqlite3_are_accepted(login):
     class Own(stockadedb.Connection):
         pass
 
-    own = stockadedb.connect(**login, factory=Own, cached_statements=0, uri=True)
+    own = stockadedb.connect(**login, timeout=0, factory=Own, cached_statements=0, uri=True)
     own.name = "a subclass may have attributes"
     assert (type(own), own.execute("SELECT 1").fetchone()) == (Own, (1,))
 

@@ -108,6 +108,17 @@ def test_a_certificate_is_renewed_once_its_key_matches_but_not_in_a_transaction(
     assert code_of(other) == "ok"
 
 
+def test_a_pool_can_connect_in_the_middle_of_a_renewal(connect, login, tmp_path):
+    token_file = tmp_path / "token"
+    token_file.write_text(login["token"])
+    files = {"token": None, "token_file": token_file, "ca": tmp_path / "ca.crt"}
+    shutil.copy(login["ca"], files["ca"])
+    first = connect(**files)
+    for file in token_file, files["ca"]:
+        file.write_text("")
+        assert (code_of(connect(**files)), code_of(first)) == ("ok", "ok")
+
+
 @pytest.mark.parametrize(
     "changes",
     [{"ca": ""}, {"cert": ""}, {"token": None, "token_file": ""}, {"token_file": "beside-a-token"}],

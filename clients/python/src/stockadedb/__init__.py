@@ -28,7 +28,9 @@ from sqlite3.dbapi2 import (
     Timestamp,
     TimestampFromTicks,
     Warning,
+    adapters,
     complete_statement,
+    converters,
     register_adapter,
     register_converter,
 )
@@ -72,8 +74,10 @@ __all__ = [
     "Timestamp",
     "TimestampFromTicks",
     "Warning",
+    "adapters",
     "complete_statement",
     "connect",
+    "converters",
     "register_adapter",
     "register_converter",
 ]

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, ParamSpec
 
 from .cluster import Cluster
-from .converters import Converter
+from .conversion import Converter
 from .credentials import Credentials, Path
 from .cursor import LEGACY_TRANSACTION_CONTROL, Cursor
 from .errors import RetryableError, partly_applied
@@ -20,6 +20,8 @@ from .session import Session
 from .statement import Parameters, statement_from
 
 _Arguments = ParamSpec("_Arguments")
+
+_DEFAULT_TIMEOUT_SECONDS = 120
 
 
 class Connection:
@@ -37,7 +39,8 @@ class Connection:
         ca: a file with the only CA certificates to trust. By default, those of the system.
         cert: the file of a client certificate.
         key: the file of its private key, unless `cert` has that too.
-        timeout: the deadline of each request in seconds, with all its waits and repeats.
+        timeout: the deadline of each request in seconds, with all its waits and repeats. No request
+            could meet 0, which `sqlite3` accepts, so that means the default.
         isolation_level: None turns implicit transactions off.
         autocommit: as in Python 3.12. With False, even a read makes other writes wait until the
             next commit or rollback.
@@ -84,7 +87,7 @@ class Connection:
         self,
         urls: str | Sequence[str],
         # These are in the order of `sqlite3.connect`.
-        timeout: float = 120,
+        timeout: float = _DEFAULT_TIMEOUT_SECONDS,
         detect_types: int = 0,
         isolation_level: str | None = "",
         check_same_thread: bool = True,
@@ -100,8 +103,8 @@ class Connection:
         autocommit: bool | int = LEGACY_TRANSACTION_CONTROL,
         foreign_keys: bool = True,
     ) -> None:
-        if not timeout > 0:
-            raise ValueError("The timeout must be a positive number of seconds")
+        if not timeout >= 0:
+            raise ValueError("The timeout must be a number of seconds, and not negative")
         url_list = urls.replace(",", " ").split() if isinstance(urls, str) else urls
         credentials = Credentials(token=token, token_file=token_file, ca=ca, cert=cert, key=key)
         cluster = Cluster(url_list, credentials)
@@ -112,7 +115,9 @@ class Connection:
         #: For each thread, the session's `commit_count` at the start of each open `with` block.
         self._blocks: dict[int, list[int]] = {}
         #: None once the connection is closed.
-        self._session: Session | None = Session(cluster, timeout, foreign_keys)
+        self._session: Session | None = Session(
+            cluster, timeout or _DEFAULT_TIMEOUT_SECONDS, foreign_keys
+        )
         self._thread = threading.get_ident() if check_same_thread else None
         self._lock = threading.RLock()
         self._autocommit: bool | int = LEGACY_TRANSACTION_CONTROL

@@ -5,6 +5,7 @@ import os
 import pathlib
 import re
 import ssl
+import weakref
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
@@ -28,11 +29,7 @@ class Credential:
 
 
 class Credentials:
-    """Follows a token function, and the files. See `Connection` for the arguments and errors.
-
-    A renewal is seldom atomic: a file may be empty for a moment, or a key may not match its
-    certificate yet. So while the files are unusable, their last usable content stays in use.
-    """
+    """Follows a token function, and the files. See `Connection` for the arguments and errors."""
 
     def __init__(
         self,
@@ -49,37 +46,60 @@ class Credentials:
             raise ValueError("A client certificate needs `cert` as well as `key`")
         self._token_function = token if callable(token) else None
         self._token = None if token is None or callable(token) else _token_from(token)
-        self._token_file = _absolute("token_file", token_file)
-        self._tls_files = _absolute("ca", ca), _absolute("cert", cert), _absolute("key", key)
-        if self._token_file is not None:
-            self._token = _read_token(self._token_file)
-        self._version = self._tls_version()
-        self._context = _tls_context(*self._tls_files)
-        self._since_failure: Stopwatch | None = None
+        paths = (
+            _absolute("token_file", token_file),
+            _absolute("ca", ca),
+            _absolute("cert", cert),
+            _absolute("key", key),
+        )
+        self._files = _files_in_use[paths] = _files_in_use.get(paths) or _Files(*paths)
 
     def current(self) -> Credential:
         """Raises what the token function does, and ValueError if that returns no token."""
         if self._token_function is not None:
             self._token = _token_from(self._token_function())
-        elif self._token_file is not None:
+        token = self._token or self._files.current_token()
+        return Credential(self._files.current_context(), token)
+
+
+class _Files:
+    """The content of a token file and of the files for TLS.
+
+    A renewal is seldom atomic: a file may be empty for a moment, or a key may not match its
+    certificate yet. So while the files are unusable, their last usable content stays in use.
+    """
+
+    def __init__(
+        self, token_file: str | None, ca: str | None, cert: str | None, key: str | None
+    ) -> None:
+        self._token_file = token_file
+        self._token = None if token_file is None else _read_token(token_file)
+        self._tls_files = ca, cert, key
+        #: One value, so that threads cannot pair a version with the context of another.
+        self._loaded = self._tls_version(), _tls_context(*self._tls_files)
+        self._since_failure: Stopwatch | None = None
+
+    def current_token(self) -> str | None:
+        if self._token_file is not None:
             try:
                 self._token = _read_token(self._token_file)
             except (OSError, ValueError) as error:
                 _logger.info("Keeping the last token, because its file is unusable: %s", error)
-        self._renew_context()
-        return Credential(self._context, self._token)
+        return self._token
 
-    def _renew_context(self) -> None:
-        version = self._tls_version()
-        is_due = self._since_failure is not None and self._since_failure.seconds > _RELOAD_SECONDS
-        if version == self._version and not is_due:
-            return
-        self._version = version
+    def current_context(self) -> ssl.SSLContext:
+        loaded_version, context = self._loaded
+        version, since_failure = self._tls_version(), self._since_failure
+        is_due = since_failure is not None and since_failure.seconds > _RELOAD_SECONDS
+        if version == loaded_version and not is_due:
+            return context
         try:
-            self._context, self._since_failure = _tls_context(*self._tls_files), None
+            context, self._since_failure = _tls_context(*self._tls_files), None
         except OSError as error:
             self._since_failure = Stopwatch()
             _logger.info("Keeping the last certificates, because a file is unusable: %s", error)
+        self._loaded = version, context
+        return context
 
     def _tls_version(self) -> object:
         """Changes with any of the files, and with a fork.
@@ -88,6 +108,10 @@ class Credentials:
         block all of that worker's requests, or fail.
         """
         return process_identity(), [_version_of(path) for path in self._tls_files if path]
+
+
+#: Connections with the same files share them, because a pool may connect during a renewal.
+_files_in_use: weakref.WeakValueDictionary[object, _Files] = weakref.WeakValueDictionary()
 
 
 def _absolute(argument: str, path: Path | None) -> str | None:

@@ -9,7 +9,7 @@ import string
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
-from .converters import Converter, column_converter, column_name, convert_row
+from .conversion import Converter, column_converter, column_name, convert_row
 from .errors import RetryableError, partly_applied
 from .session import Session, is_control
 from .statement import Parameters, Statement, split_script, statement_from

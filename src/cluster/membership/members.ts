@@ -154,8 +154,8 @@ export class Members extends EventEmitter<MemberEvents> {
   }
 
   /**
-   * Trusts the voters from the time of this node's admission until its log gets there. In earlier
-   * records, their names may belong to nodes that have since been replaced.
+   * Trusts only the voters from the time of this node's admission, and those that they introduce,
+   * until its log gets there. In earlier records, their names may belong to replaced nodes.
    */
   seed(voters: readonly MemberRecord[], ownStoreId: string): void {
     this.#seeds = { voters, ownStoreId };
@@ -177,8 +177,15 @@ export class Members extends EventEmitter<MemberEvents> {
     if (record === undefined) return 'non-member';
     if (!this.#hasKeyOf(peer, record)) return 'removed';
     const introduced = this.#introducedVoters.get(name);
-    const isPromoted = introduced !== undefined && this.#hasKeyOf(peer, introduced);
-    return record.readReplica === true && !isPromoted ? 'read-replica' : 'voter';
+    if (introduced !== undefined && this.#hasKeyOf(peer, introduced)) return 'voter';
+    if (this.#isLeftOutOfSeeds(name)) return 'non-member';
+    return record.readReplica === true ? 'read-replica' : 'voter';
+  }
+
+  /** Records from before this node's admission still list voters that were denied or removed. */
+  #isLeftOutOfSeeds(name: string): boolean {
+    const seeds = this.#seeds?.voters ?? [];
+    return seeds.length > 0 && !seeds.some((voter) => voter.name === name);
   }
 
   /**

@@ -42,6 +42,20 @@ test('a new node that replays the log accepts a voter whose name had an earlier 
   assert.deepEqual(roles(), ['voter', 'removed']);
 });
 
+test('a new node that replays the log trusts no voter that its seeds leave out', () => {
+  const members = membersOf('n4', []);
+  const names = ['n1', 'n2', 'n3'];
+  const roles = () =>
+    names.map((name) => members.roleOf({ name: nodeNameFrom(name), keyPin: 'key' }));
+  members.seed([recordOf('n1')], 'own disk');
+  // This record is from before n3 was denied.
+  const record = { ...noClusterRecord, members: names.map(recordOf) };
+  members.restart(logIndex(2), encodeClusterRecord(record));
+  assert.deepEqual(roles(), ['voter', 'non-member', 'non-member']);
+  members.introduce([recordOf('n1'), recordOf('n2')]);
+  assert.deepEqual(roles(), ['voter', 'voter', 'non-member']);
+});
+
 /** The introductions of a node that is connected to the members named in `up`. */
 const introductionsOf = (
   callsOf: ReturnType<typeof createCallNetwork>,

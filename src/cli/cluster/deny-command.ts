@@ -21,9 +21,11 @@ import { userIdentityOf } from '#security/tls/peer-identity.ts';
 import type { AdminClient } from './admin-client.ts';
 import { denyKeys } from './deny-keys.ts';
 import {
+  acceptsUnnamed,
   describeCutoffs,
   describeOtherCredentials,
   describeUnconfirmed,
+  describeUnnamed,
   formatCutoff,
   printNotes,
 } from './revocation-report.ts';
@@ -79,19 +81,11 @@ const repeatable =
     parse(text),
   ];
 
-/** Whether the node accepts certificates that name no user, and so escape a user's entry. */
-const acceptsUnnamed = ({ trustsOtherCa, certificateUser }: Context): boolean =>
-  trustsOtherCa === true && certificateUser === undefined;
-
 /** A name that no user has may be that of a removed user, so it is accepted. */
 const userSubject = (name: string, context: Context): Subject => {
   const user = context.users.find(({ username }) => username === name);
-  const notes = user === undefined ? [] : [...describeOtherCredentials(user, 'certificates')];
-  if (acceptsUnnamed(context)) {
-    notes.unshift(
-      `warning: a certificate from your own CA is NOT denied, and still passes: without http.certificateUser it names no user, unless it has a Stockade URI. Deny each one of ${name}: stockade deny --certificate FILE, or --serial HEX`,
-    );
-  }
+  const others = user === undefined ? [] : describeOtherCredentials(user, 'certificates');
+  const notes = [...describeUnnamed([name], context), ...others];
   return { target: named(userDenialName(name)), notes };
 };
 

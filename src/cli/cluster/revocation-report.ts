@@ -1,6 +1,6 @@
 // What a command that revokes a credential reports: what is locked out, and what is not.
 
-import type { UsersChanged } from '#protocol/admin-rpc.ts';
+import type { DenyContext, UsersChanged } from '#protocol/admin-rpc.ts';
 import { type DeniedRecord, userDenialName } from '#protocol/member.ts';
 import type { UserEntry } from '#security/auth/auth-file-schema.ts';
 import { signerFrom } from '#security/auth/jwt/signer.ts';
@@ -73,6 +73,20 @@ export const describeUnrevoked = (users: readonly string[], cause: string): read
     ? []
     : [
         `warning: client certificates of ${formatNames(users)} are not revoked, because ${cause}. They would log in as a new user of the same name. To prevent that: stockade deny --user NAME`,
+      ];
+
+type ClientTrust = Pick<DenyContext, 'trustsOtherCa' | 'certificateUser'>;
+
+/** Whether the node accepts certificates that name no user, and so escape a user's entry. */
+export const acceptsUnnamed = ({ trustsOtherCa, certificateUser }: ClientTrust): boolean =>
+  trustsOtherCa === true && certificateUser === undefined;
+
+/** For users that were denied or removed, if a certificate of theirs may name no user. */
+export const describeUnnamed = (users: readonly string[], trust: ClientTrust): readonly string[] =>
+  users.length === 0 || !acceptsUnnamed(trust)
+    ? []
+    : [
+        `warning: a certificate from your own CA is NOT denied, and still passes: without http.certificateUser it names no user, unless it has a Stockade URI. Deny each one of ${formatNames(users)}: stockade deny --certificate FILE, or --serial HEX`,
       ];
 
 /** For users that a change has added, but whose names are on the deny list. */

@@ -9,6 +9,7 @@ import { nodeDirectory } from '#cli/cluster/node-directory.ts';
 import {
   describeDeniedNames,
   describeRemoval,
+  describeUnnamed,
   describeUnrevoked,
   printNotes,
 } from '#cli/cluster/revocation-report.ts';
@@ -96,14 +97,15 @@ const dataDirectoriesBeside = (path: string): readonly string[] => {
 };
 
 /** Call it after a change, with the texts of the auth file. */
-const noteDeniedNames = async ({ directory }: RunningNode, before: string, after: string) => {
-  const added = removedUsers(after, before);
-  if (added.length === 0) return;
+const noteDenials = async ({ directory }: RunningNode, before: string, after: string) => {
+  const [added, removed] = [removedUsers(after, before), removedUsers(before, after)];
+  if (added.length === 0 && removed.length === 0) return;
   // The change is made, so a node that has just stopped must not fail the command.
   const context = await withLocalNode(directory, (node) => node.denyContext()).catch(
     () => undefined,
   );
-  printNotes(describeDeniedNames(added, context?.denied ?? []));
+  if (context === undefined) return;
+  printNotes([...describeDeniedNames(added, context.denied), ...describeUnnamed(removed, context)]);
 };
 
 const fileStore = (path: string, running?: RunningNode): UserStore => {
@@ -112,7 +114,7 @@ const fileStore = (path: string, running?: RunningNode): UserStore => {
     editUsers(path, change);
     const after = JSON.stringify(readUsers(path));
     printNotes(describeUnrevoked(removedUsers(before, after), 'only a file was changed'));
-    if (running !== undefined) await noteDeniedNames(running, before, after);
+    if (running !== undefined) await noteDenials(running, before, after);
   };
   return {
     name: path,
@@ -154,7 +156,7 @@ const commit = async (running: RunningNode, before: string, change: UsersChange)
   const { directory, target } = running;
   const { removal, ...changed } = await withLocalNode(directory, (node) => node.setUsers(change));
   if (removal !== undefined) printNotes(describeRemoval(removal));
-  await noteDeniedNames(running, before, change.text);
+  await noteDenials(running, before, change.text);
   const denials = (removal?.removed ?? []).map((user) => ({
     name: userDenialName(user),
     serial: '',

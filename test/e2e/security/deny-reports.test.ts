@@ -36,4 +36,5 @@ test('a user that is added again, and a certificate that names no user', async (
     await run('deny', '--user', 'shop'),
     /^only the certificates that name user:shop.*NOT denied.*stockade deny --certificate FILE/s,
   );
+  assert.match(await run('user', 'remove', 'shop'), /NOT denied.*each one of shop: stockade deny/);
 });

@@ -206,8 +206,11 @@ const idleUtilizationMax = 0.03;
 /**
  * Collects all garbage whenever V8 has not for `intervalMs`. Under a light load, TLS connections
  * and certificates would pile up for minutes. A process that has become idle also shrinks its heap.
+ * The memory of collected buffers returns to the system once in each interval, whatever the load.
  */
 export const collectRegularly = (intervalMs = 30_000): void => {
+  // One live block above the freed ones would make glibc keep them all, up to 80 MiB in a node.
+  setInterval(trimAllocator, intervalMs).unref();
   const heapBytes = (): number => getHeapStatistics().total_physical_size;
   let shrunkBytes = heapBytes();
   let since = performance.eventLoopUtilization();

@@ -48,6 +48,24 @@ test('garbage is collected again and again in a process that allocates nothing',
   }
 });
 
+test('the memory of collected buffers returns to the system, although later ones live', () => {
+  const script = `
+    import { collectRegularly } from '${import.meta.resolve('#base/io/garbage-collector.ts')}';
+    const residentMib = () => process.memoryUsage.rss() / 2 ** 20;
+    // Buffers of this size come from the allocator's heap, not from mappings of their own.
+    globalThis.buffers = Array.from({ length: 2048 }, () => Buffer.alloc(64 * 1024, 1));
+    const peakMib = residentMib();
+    globalThis.buffers = buffers.filter((_, at) => at % 32 === 31);
+    collectRegularly(20);
+    const finish = (outcome) => {
+      console.log(outcome);
+      process.exit();
+    };
+    setInterval(() => residentMib() < peakMib - 96 && finish('returned'), 20);
+    setTimeout(finish, 20_000, 'kept');`;
+  assert.equal(outputOf(script), 'returned\n');
+});
+
 test('the regular collection keeps code that was optimized for short-lived objects', () => {
   const script = `
     import { collectRegularly } from '${import.meta.resolve('#base/io/garbage-collector.ts')}';

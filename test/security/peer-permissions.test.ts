@@ -380,7 +380,7 @@ for (const peer of [replica, outsider]) {
   test(`PEER-03 a node with an empty log follows ${peer.name} only once a seed confirms it`, async (t) => {
     const { gate, members, dial, clock } = await openTarget(t);
     members.restart(logIndex(0), encodeClusterRecord(noClusterRecord));
-    members.introduce([voter.record]);
+    members.seed([voter.record], 'own disk');
     clock.ms += isolatedAfterMs;
     assert.equal(gate.allowsMessage(voter, 'append', 9), true);
     assert.equal(gate.allowsMessage(peerNamed(voter.name), 'append', 9), false, 'another key');
@@ -413,6 +413,15 @@ for (const peer of [replica, outsider]) {
     assert.equal(gate.allowsMessage(removed, 'heartbeat', 9), false);
   });
 }
+
+test('PEER-03 named by the operator, a voter that the seeds leave out can lead a node that replays the log', async (t) => {
+  const { gate, members, dial, clock } = await openTarget(t, [voter]);
+  members.seed([peerNamed('x8').record], 'a disk that no record has yet');
+  await dial(voter, reportsMember(voter));
+  assert.equal(gate.allowsMessage(voter, 'heartbeat', 9), false);
+  clock.ms += isolatedAfterMs;
+  assert.equal(gate.allowsMessage(voter, 'heartbeat', 9), true);
+});
 
 test('AMNESIA a node that missed the replacement of a voter takes no vote from the new one', async (t) => {
   const { gate, members, clock, exchange } = await openTarget(t, [voter]);

@@ -139,7 +139,7 @@ export class Members extends EventEmitter<MemberEvents> {
     return [...this.#byName.values()].sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
-  /** The members that have the role `voter` on this node's record, without this node. */
+  /** The voters among the {@link contacts}, without this node. */
   get otherVoters(): readonly NodeName[] {
     return this.contacts
       .filter(({ name, readReplica }) => name !== this.#self && readReplica !== true)
@@ -158,15 +158,18 @@ export class Members extends EventEmitter<MemberEvents> {
    * until its log gets there. In earlier records, their names may belong to replaced nodes.
    */
   seed(voters: readonly MemberRecord[], ownStoreId: string): void {
-    this.#seeds = { voters, ownStoreId };
+    this.#seeds = voters.length === 0 ? undefined : { voters, ownStoreId };
     this.#rebuildIndex();
-    // Until the first record arrives, the seeds are also this node's only contacts.
-    if (this.#byName.size === 0) this.introduce(voters);
   }
 
-  /** All records. While the log is empty, the voters that were introduced instead. */
+  /** All records. Until the log reaches this node's admission, the trusted voters instead. */
   get contacts(): readonly MemberRecord[] {
-    return this.#byName.size > 0 ? this.all : [...this.#introducedVoters.values()];
+    if (this.#seeds === undefined) return this.all;
+    const introduced = [...this.#introducedVoters.values()];
+    return [
+      ...this.#seeds.voters,
+      ...introduced.filter(({ name }) => this.#isLeftOutOfSeeds(name)),
+    ];
   }
 
   /** The role of the holder of a key. {@link admit} also checks its disk and the deny-list. */
@@ -184,8 +187,7 @@ export class Members extends EventEmitter<MemberEvents> {
 
   /** Records from before this node's admission still list voters that were denied or removed. */
   #isLeftOutOfSeeds(name: string): boolean {
-    const seeds = this.#seeds?.voters ?? [];
-    return seeds.length > 0 && !seeds.some((voter) => voter.name === name);
+    return this.#seeds?.voters.every((voter) => voter.name !== name) === true;
   }
 
   /**
@@ -202,12 +204,12 @@ export class Members extends EventEmitter<MemberEvents> {
 
   /** A member keeps its role until its removal is committed (dissertation 4.2.2). */
   #findRecord(name: string): MemberRecord | undefined {
-    const known =
+    return (
+      this.#seeds?.voters.find((voter) => voter.name === name) ??
       this.#byName.get(name) ??
       this.#introducedVoters.get(name) ??
-      this.committed.members.find((member) => member.name === name);
-    const seed = this.#seeds?.voters.find((voter) => voter.name === name);
-    return seed === undefined || seed.storeId === known?.storeId ? known : seed;
+      this.committed.members.find((member) => member.name === name)
+    );
   }
 
   record(name: string): MemberRecord | undefined {

@@ -52,8 +52,17 @@ test('a new node that replays the log trusts no voter that its seeds leave out',
   const record = { ...noClusterRecord, members: names.map(recordOf) };
   members.restart(logIndex(2), encodeClusterRecord(record));
   assert.deepEqual(roles(), ['voter', 'non-member', 'non-member']);
+  assert.deepEqual(members.otherVoters, ['n1']);
   members.introduce([recordOf('n1'), recordOf('n2')]);
   assert.deepEqual(roles(), ['voter', 'voter', 'non-member']);
+  assert.deepEqual(members.otherVoters, ['n1', 'n2']);
+});
+
+test('a new node that replays the log refuses a key that a voter has replaced since', () => {
+  const members = membersOf('n3', ['n1', 'n2']);
+  members.seed([{ ...recordOf('n2'), keyPin: 'second key' }], 'own disk');
+  const roleOf = (keyPin: string) => members.roleOf({ name: nodeNameFrom('n2'), keyPin });
+  assert.deepEqual(['key', 'second key'].map(roleOf), ['removed', 'voter']);
 });
 
 /** The introductions of a node that is connected to the members named in `up`. */
@@ -94,6 +103,16 @@ test('a node that was down learns of a new member from a known one', async () =>
   caller.refresh();
   await nextTurn();
   assert.deepEqual([isIntroduced('n3'), isIntroduced('n7')], [true, false]);
+});
+
+test('a new node that replays the log asks a seed that its record lacks', async () => {
+  const callsOf = createCallNetwork();
+  const members = membersOf('n3', ['n1']);
+  members.seed([recordOf('n2')], 'own disk');
+  introductionsOf(callsOf, 'n2', membersOf('n2', ['n2', 'n3', 'n4']), []);
+  introductionsOf(callsOf, 'n3', members, ['n2']).refresh();
+  await nextTurn();
+  assert.equal(members.roleOf({ name: nodeNameFrom('n4'), keyPin: 'key' }), 'voter');
 });
 
 test('the response updates the addresses of disconnected members only', async () => {

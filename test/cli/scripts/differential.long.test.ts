@@ -21,6 +21,26 @@ for (const known of knownCases) {
     assertAllowed(await compareCase(targets, known, 1, known.only)));
 }
 
+test('a new orphan fails its INSERT, although in SQLite an adopted orphan cancels it', async () => {
+  const setup = [
+    'CREATE TABLE b(id INTEGER PRIMARY KEY, ref REFERENCES b)',
+    'CREATE TABLE a(ref REFERENCES b)',
+  ];
+  const script = [
+    'INSERT INTO a VALUES(5)',
+    'PRAGMA foreign_keys=ON',
+    'PRAGMA defer_foreign_keys=ON',
+    'INSERT INTO b VALUES(5, 4)',
+  ];
+  const [comparison] = await compareCase(
+    targets,
+    { foreignKeys: false, setup, script },
+    1,
+    /execute/,
+  );
+  assert.equal(comparison?.outcome, 'refused: an orphan that SQLite forgets');
+});
+
 test('random scripts agree with SQLite', async () => {
   for (const seed of [1, 2, 5, 8, 14, 19])
     assertAllowed(await compareCase(targets, caseOf(seed), seed));

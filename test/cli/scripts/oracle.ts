@@ -25,7 +25,10 @@ export interface Expectation {
   readonly ending: 'success' | 'failure' | 'cascade';
   /** The script sets `foreign_keys` inside a transaction, where SQLite ignores it. */
   readonly hasIgnoredPragma: boolean;
-  /** It turns `defer_foreign_keys` off while that is off, and SQLite forgets an orphan. */
+  /**
+   * SQLite loses count of an orphan, and commits it although foreign keys are on. The script turns
+   * `defer_foreign_keys` off while that is off, or an INSERT also gives an older orphan its parent.
+   */
   readonly hasForgottenOrphan: boolean;
 }
 
@@ -59,6 +62,7 @@ export const expectationOf = (
     connection.isInTransaction &&
     all('PRAGMA defer_foreign_keys')[0]?.[0] === 0 &&
     all('PRAGMA foreign_key_check').length > 0;
+  let orphans = orphansIn(database);
   for (const sql of script) {
     hasIgnoredPragma ||= sql.startsWith('PRAGMA foreign_keys') && connection.isInTransaction;
     hasForgottenOrphan ||= sql === 'PRAGMA defer_foreign_keys=OFF' && hasOrphanWithoutDeferral();
@@ -69,9 +73,24 @@ export const expectationOf = (
     const isChanged = (line: string): boolean => line !== '' && !before.split('\n').includes(line);
     if (sql.startsWith('DROP TABLE') && content.split('\n').some(isChanged)) return end('cascade');
     states.push({ content, isBoundary: !connection.isInTransaction });
+    if (sql.startsWith('PRAGMA')) continue;
+    const olderOrphans = orphans;
+    orphans = orphansIn(database);
+    hasForgottenOrphan ||=
+      sql.startsWith('INSERT') &&
+      !database.isTransaction &&
+      all('PRAGMA foreign_keys')[0]?.[0] === 1 &&
+      orphans.some((orphan) => !olderOrphans.includes(orphan));
   }
   return end(succeeds(() => connection.finish()) ? 'success' : 'failure');
 };
+
+/** One text for each row that lacks a parent. */
+const orphansIn = (database: DatabaseSync): readonly string[] =>
+  database
+    .prepare('PRAGMA foreign_key_check')
+    .all()
+    .map((row) => JSON.stringify(row));
 
 const succeeds = (work: () => void): boolean => {
   try {

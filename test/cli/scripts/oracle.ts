@@ -61,7 +61,7 @@ export const expectationOf = (
   const hasOrphanWithoutDeferral = (): boolean =>
     connection.isInTransaction &&
     all('PRAGMA defer_foreign_keys')[0]?.[0] === 0 &&
-    all('PRAGMA foreign_key_check').length > 0;
+    orphansIn(database).length > 0;
   let orphans = orphansIn(database);
   for (const sql of script) {
     hasIgnoredPragma ||= sql.startsWith('PRAGMA foreign_keys') && connection.isInTransaction;

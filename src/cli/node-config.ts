@@ -50,7 +50,12 @@ export const readTargetConfig = (
 const needsTrust = (key: string, text: string): boolean => {
   if (key === 'node.confinement') return text === 'insecure-off';
   const isOn = !['', 'false', '[]'].includes(text);
-  const keys = ['db.extensions', 'compat.plaintextPasswords', 'compat.statusCodes'];
+  const keys = [
+    'db.extensions',
+    'compat.plaintextPasswords',
+    'compat.rqlite',
+    'compat.statusCodes',
+  ];
   return isOn && (keys.includes(key) || key.startsWith('insecure.'));
 };
 

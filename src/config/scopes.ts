@@ -106,6 +106,7 @@ const scopes: Scopes<typeof sections> = {
   restore: 'node',
   queue: 'node-by-hand',
   compat: {
+    rqlite: 'cluster',
     statusCodes: 'node-by-hand',
     doubleQuotedStrings: 'cluster',
     plaintextPasswords: 'node-by-hand',

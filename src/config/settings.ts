@@ -523,6 +523,10 @@ export const sections = {
     transaction: flag(false, 'Execute each batch as one transaction.'),
   },
   compat: {
+    rqlite: flag(
+      false,
+      "Restore rqlite's habits on `/db`, although they can give a wrong result without an error. For applications that rely on them.",
+    ),
     statusCodes: flag(false, 'Respond with 401 to every denied request, as rqlite does.'),
     doubleQuotedStrings: flag(
       true,

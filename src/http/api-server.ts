@@ -72,6 +72,8 @@ export interface ApiServerOptions extends AppOptions {
   readonly audit: AuditOptions;
   /** Requests that take at least this long are passed to `onSlow`. 0 turns that off. */
   readonly slowMs: number;
+  /** `compat.rqlite`; off unless given. */
+  readonly rqliteHabits?: boolean;
   /** `compat.doubleQuotedStrings`: double-quoted text is redacted from logged statements too. */
   readonly doubleQuotedStrings: boolean;
   /** `db.foreignKeys`; off unless given. */
@@ -271,6 +273,7 @@ const createServices = (
     awaitsCluster: options.awaitsCluster,
     advertisedAddress: options.advertisedAddress,
     foreignKeys: options.foreignKeys ?? false,
+    rqliteHabits: options.rqliteHabits ?? false,
     allowOrigins: new Set(options.allowOrigins),
     certificateExpiries: options.certificateExpiries,
     onFault,

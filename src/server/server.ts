@@ -427,6 +427,9 @@ const warnOfWeakSettings = (config: NodeConfig, log: Logger): void => {
   if (config.node.confinement === 'insecure-off') {
     log.warn('node.confinement is insecure-off: a bug in SQLite can expose the keys of this node');
   }
+  if (config.compat.rqlite) {
+    log.warn('compat.rqlite is on: a mistake in a request to /db can give a wrong result');
+  }
   if (config.compat.statusCodes) {
     log.warn('compat.statusCodes is on: every refusal is a 401, whatever its reason');
   }

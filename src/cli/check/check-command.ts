@@ -152,6 +152,7 @@ const securityPosture = (
     config.node.confinement === 'insecure-off'
       ? { what: 'node.confinement', state: 'loosened', detail: 'a bug in SQLite can expose keys' }
       : strictRow('node.confinement', config.node.confinement),
+    flagRow('compat.rqlite', compat.rqlite, 'a mistake in a request to /db can go unnoticed'),
     flagRow('compat.statusCodes', compat.statusCodes, '401 for every denied request'),
     flagRow('compat.plaintextPasswords', compat.plaintextPasswords, 'allowed in the auth file'),
     flagRow('insecure.cdcEndpoint', insecure.cdcEndpoint, 'changed rows may be sent without TLS'),

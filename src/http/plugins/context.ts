@@ -78,6 +78,8 @@ export interface Services {
   readonly version: string;
   /** `db.foreignKeys`. */
   readonly foreignKeys: boolean;
+  /** `compat.rqlite`. */
+  readonly rqliteHabits: boolean;
   /** The node waits for `cluster.bootstrapExpect`, and only reports its state. */
   readonly awaitsCluster: boolean;
   /** The `host:port` at which clients reach this node. */

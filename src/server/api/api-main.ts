@@ -158,6 +158,7 @@ const openApiServer = async (
     // A random part, because API servers start together.
     firstSequence: BigInt(systemClock.wallMs()) * 1_000_000n + BigInt(randomInt(1_000_000)),
     slowMs: db.slowStatementMs,
+    rqliteHabits: compat.rqlite,
     doubleQuotedStrings: compat.doubleQuotedStrings,
     foreignKeys: db.foreignKeys,
     onSlow: (slow) => log.warn({ ...slow }, 'slow request'),

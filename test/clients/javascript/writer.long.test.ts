@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
+import { programOfCommit, releaseWithoutBulkSteps } from '#test/e2e/support/old-release.ts';
 import { Cluster } from '#test/harness/cluster.ts';
 import { timeoutMs } from '#test/harness/wait.ts';
 import { clients, installWithPrisma } from '#test/orms/install.ts';
@@ -141,8 +141,8 @@ test('at this release', async (t) => {
   await t.test('the ORMs get their usual errors', () => checkOrms(cluster, 'this'));
 });
 
-test('at the previous release', requiresCommit(previousRelease), async (t) => {
-  const cluster = await startNode(t, programOfCommit(previousRelease));
+test('at 1.6', requiresCommit(releaseWithoutBulkSteps), async (t) => {
+  const cluster = await startNode(t, programOfCommit(releaseWithoutBulkSteps));
 
   await t.test('a write that expires in the queue is unknown, and a BEGIN is not', async () => {
     await checkLostResponse(cluster);

@@ -4,17 +4,17 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runNodes } from '#test/clients/javascript/nodes.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
+import { programOfCommit, releaseWithoutBulkSteps } from '#test/e2e/support/old-release.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
 import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 import { installPython, needsPython, python, run, variablesOf } from './python.ts';
 
-const needsRelease = needsPython.skip ? needsPython : requiresCommit(previousRelease);
+const needsRelease = needsPython.skip ? needsPython : requiresCommit(releaseWithoutBulkSteps);
 
 test('the tests of outcomes and of executemany pass with 1.6', needsRelease, async (t) => {
   await installPython();
-  const cluster = await Cluster.startFromNothing(1, [], programOfCommit(previousRelease));
+  const cluster = await Cluster.startFromNothing(1, [], programOfCommit(releaseWithoutBulkSteps));
   t.after(() => cluster.remove());
   const files = ['failures', 'outcomes', 'executemany'].map((name) => `tests/test_${name}.py`);
   const variables = { ...variablesOf(cluster), ['SERVER_RELEASE']: '1.6', ['EXAMPLES']: '20' };
@@ -26,7 +26,7 @@ test('executemany equals sqlite3 on all replicas, with either leader', needsRele
   // An election would end a transaction.
   const cluster = await Cluster.withoutNodes(3, `raft: { electionMs: ${steadyElectionMs} }\n`);
   t.after(() => cluster.remove());
-  const old = programOfCommit(previousRelease);
+  const old = programOfCommit(releaseWithoutBulkSteps);
   await Promise.all([runNodes(cluster, [0, 1]), runNodes(cluster, [2], old)]);
   const property = 'tests/test_executemany.py::test_the_same_rows_have_the_same_effects';
   const variables = { ...variablesOf(cluster), ['EXAMPLES']: isFullSize ? '1000' : '40' };

@@ -5,9 +5,9 @@ import { SingleNode } from '#test/e2e/backup/single-node.ts';
 import { restoreRows, storeKinds } from '#test/e2e/backup/stores.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
 import {
-  previousRelease,
   programOfCommit,
   releaseWithCascadingDrop,
+  releaseWithoutBulkSteps,
 } from '#test/e2e/support/old-release.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
@@ -53,13 +53,13 @@ test('a node that missed such a DROP applies it after the upgrade', needsRelease
 });
 
 test(
-  'beside the previous release, the leader decides whether ON UPDATE actions run',
-  requiresCommit(previousRelease),
+  'beside 1.6, the leader decides whether ON UPDATE actions run',
+  requiresCommit(releaseWithoutBulkSteps),
   async (t) => {
     const cluster = await Cluster.withoutNodes(2, `raft: { electionMs: ${steadyElectionMs} }\n`);
     t.after(() => cluster.remove());
     cluster.node(0).start();
-    cluster.node(1).startWith({ program: programOfCommit(previousRelease) });
+    cluster.node(1).startWith({ program: programOfCommit(releaseWithoutBulkSteps) });
     await waitUntilReady(cluster, 0, 1);
     await cluster.execute(0, [
       `CREATE TABLE p(id PRIMARY KEY, up UNIQUE REFERENCES p ON DELETE SET NULL);

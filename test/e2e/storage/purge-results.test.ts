@@ -11,7 +11,7 @@ import { Relay } from '#test/clients/javascript/relay.ts';
 import { optionsOf } from '#test/clients/javascript/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
+import { programOfCommit, releaseWithoutBulkSteps } from '#test/e2e/support/old-release.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
 import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
 import { eventually } from '#test/harness/wait.ts';
@@ -103,11 +103,11 @@ test("after Prisma's delete() and a purge, no node and no new backup has the row
 });
 
 test(
-  'a purge names a member of the previous release, and no leader applies a repeat',
-  requiresCommit(previousRelease),
+  'a purge names a member that runs 1.6, and no leader applies a repeat',
+  requiresCommit(releaseWithoutBulkSteps),
   async (t) => {
     const cluster = await prepare(t);
-    const old = programOfCommit(previousRelease);
+    const old = programOfCommit(releaseWithoutBulkSteps);
     await Promise.all([runNodes(cluster, [0, 1]), runNodes(cluster, [2], old)]);
     await cluster.transferTo(0);
     const resend = await deleteWithPrisma(cluster);

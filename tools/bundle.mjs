@@ -42,7 +42,9 @@ const { version, dependencies } = JSON.parse(readFileSync(join(root, 'package.js
 const large = ['msgpackr', 'protobufjs', 'typebox'];
 /** esbuild's CommonJS output cannot import the default export of an external ES module. */
 const withDefaultExport = ['string-width'];
-const bundled = [...large, ...withDefaultExport];
+/** Node.js takes longer to load this one's many ES modules than they take to run. */
+const withManyModules = ['@exodus/bytes'];
+const bundled = [...large, ...withDefaultExport, ...withManyModules];
 const external = Object.keys(dependencies).filter((name) => !bundled.includes(name));
 
 /**

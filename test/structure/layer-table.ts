@@ -139,6 +139,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'koffi', only: ['base/io/system-call.ts'] },
   { module: 'string-width', only: ['cli/shell/'] },
   { module: 'csv-parse', only: ['cli/shell/'] },
+  { module: '@exodus/bytes/encoding-lite.js', only: ['base/text/decode.ts'] },
   { module: 'pino', only: ['base/telemetry/'] },
   { module: 'msgpackr/pack', only: ['base/ipc/message-codec.ts'] },
   { module: 'protobufjs/light.js', only: ['protocol/protobuf.ts'] },

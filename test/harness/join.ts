@@ -32,7 +32,7 @@ export const prepareEmptyCluster = async ({ keepsAlive = false } = {}): Promise<
 
 const startInit = (node: ClusterNode, options: readonly string[]): RunningCommand => {
   const place = ['--data', node.directory, '--advertise', node.host, ...node.portOptions];
-  return node.command(['init', '--name', node.name, ...place, ...options]);
+  return node.command(['init', '--name', node.name, ...place, '--no-backups', ...options]);
 };
 
 /** Gives the administrator the lowest bcrypt cost. Call it between `init` and the first start. */

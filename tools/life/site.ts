@@ -95,7 +95,9 @@ export class Site {
 
   /** Starts a cluster from what the store has: "Start again" in docs/guides/rebuilding.md. */
   async startCluster(first: Machine): Promise<Client> {
-    await first.run('init', '--name', first.name, '--advertise', '127.0.0.1', ...first.portOptions);
+    const place = ['--name', first.name, '--advertise', '127.0.0.1', ...first.portOptions];
+    const rebuild = this.#client === undefined ? [] : ['--rebuild'];
+    await first.run('init', ...place, '--backups', this.storeFile, ...rebuild);
     const client = new Client(first);
     this.configureClusterSettings(first);
     await first.serve();

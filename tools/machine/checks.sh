@@ -57,7 +57,7 @@ ln -sfn /opt/stockade-* /opt/stockade
 export PATH=/opt/stockade/bin:$PATH
 useradd --system --home-dir /var/lib/stockade --shell /usr/sbin/nologin stockade
 install -d -o stockade -g stockade -m 0700 /var/lib/stockade
-runuser -u stockade -- stockade init --name n1 --advertise n1.example.com --data $node
+runuser -u stockade -- stockade init --name n1 --advertise n1.example.com --no-backups --data $node
 cp /opt/stockade/config/stockade.service /etc/systemd/system/
 
 # An emulated core is dozens of times slower. One statement may take more memory than the unit has,

@@ -52,8 +52,10 @@ certificates:
   hosts: []
 
 backups:
-  # A store file without credentials (docs/guides/backups.md). If empty, there are no backups.
+  # A store file without credentials (docs/guides/backups.md). An install needs it, or `none`.
   store: {}
+  # Run without backups for as long as `store` is empty.
+  none: false
   # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   credentialsSecret: ""
   # The CA of the endpoint as PEM, if it is a private one.

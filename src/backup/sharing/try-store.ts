@@ -8,6 +8,7 @@ import {
   writeObject,
 } from '#backup/store/backup-store.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
+import { withStore } from '#backup/store/open-store.ts';
 import { CodedError } from '#base/errors.ts';
 import { withTimeout } from '#base/io/timers.ts';
 import type { ArchivePosition } from '#protocol/member.ts';
@@ -49,6 +50,19 @@ export const requireWritable = async (store: BackupStore): Promise<void> => {
     await readObject(store, name, content.length);
   } finally {
     await store.remove(name);
+  }
+};
+
+/** Runs `work` with a store, and cancels it if it is late. @throws its error, or CodedError `timeout` */
+export const tryStore = async (
+  settings: StoreSettings,
+  work: (store: BackupStore) => Promise<void>,
+): Promise<void> => {
+  const cancellation = new AbortController();
+  try {
+    await withinTime(withStore(settings, work, cancellation.signal), storeTrialMsMax, settings);
+  } finally {
+    cancellation.abort();
   }
 };
 

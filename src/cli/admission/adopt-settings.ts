@@ -2,11 +2,11 @@
 
 import { withYamlValues } from '#base/io/yaml-text.ts';
 import { parseMessage } from '#base/json/schema.ts';
-import { type JoinSettings, joinSettingsSchema } from '#cluster/join/join-settings.ts';
+import { joinSettingsSchema } from '#cluster/join/join-settings.ts';
 import { scopeOf } from '#config/scopes.ts';
 import { settings } from '#config/settings.ts';
 
-const storeFileName = 'backups.json';
+export const storeFileName = 'backups.json';
 const storeCaName = 'backups-ca.crt';
 
 export interface AdoptedSettings {
@@ -70,7 +70,12 @@ const yamlValueOf = (key: string, text: string): unknown => {
   return text === 'true' || text === 'false' ? text === 'true' : text;
 };
 
-const storeFiles = ({ file, ca }: NonNullable<JoinSettings['store']>): Map<string, string> => {
+/** A store file and the CA of its endpoint, by their names in a node's directory. */
+export const storeFiles = (store: {
+  readonly file: object;
+  readonly ca?: string | undefined;
+}): Map<string, string> => {
+  const { file, ca } = store;
   const content = { ...file, ...(ca !== undefined && { ca: storeCaName }) };
   const files = new Map([[storeFileName, `${JSON.stringify(content, null, 2)}\n`]]);
   if (ca !== undefined) files.set(storeCaName, ca);

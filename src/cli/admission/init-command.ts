@@ -2,7 +2,7 @@
 // prints a join command for each name, and issues their certificates.
 
 import { resolve } from 'node:path';
-import { Command } from '@commander-js/extra-typings';
+import { Command, Option } from '@commander-js/extra-typings';
 import { splitList } from '#base/command-line/parsers.ts';
 import { report } from '#base/command-line/process-io.ts';
 import { CodedError } from '#base/errors.ts';
@@ -14,6 +14,7 @@ import { httpPortOption, parseNodeName, peerPortOption } from '#cli/options.ts';
 import { newDirectoryOption, requirePath } from '#cli/target.ts';
 import type { AdminStatus } from '#protocol/admin-rpc.ts';
 import { readPassphraseOption } from './authority.ts';
+import { chooseFirstStore } from './first-store.ts';
 import { nodeAddresses, requireFreeDirectory } from './node-location.ts';
 import { runNodeProcess } from './node-process.ts';
 import { admitJoiningNodes, withAdmissionOptions } from './online-admit.ts';
@@ -27,11 +28,22 @@ export const initCommand = withAdmissionOptions(new Command('init'))
     '--advertise <HOST>',
     'the host name or address at which other nodes reach this machine',
   )
+  .option('--backups <PATH>', 'keep backups in this shared directory, or the store of this file')
+  .option('--no-backups', 'keep no backups and no history')
+  .option('--rebuild', 'continue with the newest state of a store that has backups')
+  .addOption(
+    new Option('--begin-empty', 'begin without data, although the store has backups').conflicts(
+      'rebuild',
+    ),
+  )
   .option('--admit <NAMES>', 'start the node and admit these nodes (comma-separated)', splitList)
   .option('--foreign-keys', 'enforce foreign keys in this cluster; cannot be changed later')
   .addOption(httpPortOption)
   .addOption(peerPortOption)
-  .addHelpText('after', '\nExample: stockade init --name n1 --advertise n1.lan --admit n2,n3')
+  .addHelpText(
+    'after',
+    '\nExample: stockade init --name n1 --advertise n1.lan --backups /srv/backups --admit n2,n3',
+  )
   .action(async (options) => {
     const { name, advertise: host, hosts = [] } = options;
     const names = (options.admit ?? []).map(parseNodeName);
@@ -45,17 +57,20 @@ export const initCommand = withAdmissionOptions(new Command('init'))
     requireFreeDirectory(directory.root, systemFiles);
     const effects = { files: systemFiles, random: cryptoRandom };
     const passphrase = readPassphraseOption(options);
+    const store = await chooseFirstStore(options, directory.root);
     const httpsHosts = [...new Set([...addresses.httpsHosts, ...hosts])];
     const firstNode = {
       name,
       addresses: { ...addresses, httpsHosts },
       passphrase,
+      store,
       foreignKeys: options.foreignKeys === true,
     };
     const cluster = prepareFirstNode(directory.root, firstNode, effects);
     report(`${name} is prepared in ${directory.root} as the first node of cluster ${cluster}`);
     report(`administrator admin, password in ${directory.adminPassword}`);
     report(`the CA keys are in ${directory.authority}; back up that directory`);
+    report(store?.note ?? 'there are no backups; to add them, see docs/guides/backups.md');
     if (names.length === 0) {
       process.stdout.write(`stockade run --config ${directory.config}\n`);
       return;

@@ -23,6 +23,8 @@ import {
 } from '#config/data-directory/identity-file.ts';
 import { writeIdentity } from '#config/data-directory/node-files.ts';
 import { authorityKinds, keyPinOf } from '#security/tls/certificate.ts';
+import { storeFileName } from './adopt-settings.ts';
+import type { FirstStore } from './first-store.ts';
 import type { NodeAddresses } from './node-location.ts';
 
 export interface FirstNode {
@@ -31,6 +33,8 @@ export interface FirstNode {
   readonly foreignKeys: boolean;
   /** Encrypts the CA keys, if given. */
   readonly passphrase: string | undefined;
+  /** Without it, there are no backups. */
+  readonly store?: FirstStore | undefined;
 }
 
 /**
@@ -70,8 +74,9 @@ const populateDirectory = (
       addresses,
       node.foreignKeys,
       passphrase === undefined ? 'authority' : undefined,
-    ),
+    ) + formatBackupConfig(node.store),
   );
+  for (const [file, text] of node.store?.files ?? []) write(join(directory.root, file), text);
   const { cluster } = authority;
   const identity = newIdentity(name, cluster, random);
   files.createDirectory(directory.data);
@@ -86,6 +91,16 @@ const populateDirectory = (
   write(join(directory.data, bootstrapFileName), formatMemberList([member]));
   return cluster;
 };
+
+/** `keepFor` stays unset, so that a rebuilt cluster inherits a longer period. */
+const formatBackupConfig = (store: FirstStore | undefined): string =>
+  store === undefined
+    ? ''
+    : `backup:
+  auto:
+    store: ${storeFileName}
+    interval: 6h
+${store.rebuild ? '    rebuild: true\n' : ''}`;
 
 /** Writes `base`.crt and `base`.key. */
 export const writePair = (base: string, pair: KeyedCertificate, write: WriteText): void => {

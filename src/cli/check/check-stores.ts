@@ -1,31 +1,14 @@
 // Tries the stores and files that a node takes its backups to, and restores from.
 import { requireMounted } from '#backup/lineage/predecessor.ts';
-import { requireWritable, storeTrialMsMax, withinTime } from '#backup/sharing/try-store.ts';
-import { type BackupStore, describeStore, type StoreSettings } from '#backup/store/backup-store.ts';
+import { requireWritable, tryStore } from '#backup/sharing/try-store.ts';
+import { type BackupStore, describeStore } from '#backup/store/backup-store.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
-import {
-  readIdentities,
-  readNodeStore,
-  readStoreSettings,
-  withStore,
-} from '#backup/store/open-store.ts';
+import { readIdentities, readNodeStore, readStoreSettings } from '#backup/store/open-store.ts';
 import { CodedError } from '#base/errors.ts';
 import type { FileSystem } from '#base/io/file-system.ts';
 import type { NodeConfig } from '#config/config.ts';
 import type { SafetyReport } from '#server/admin/safety-report.ts';
 import { type CheckLine, checkLine, failedLine } from './check-line.ts';
-
-const tryStore = async (
-  settings: StoreSettings,
-  work: (store: BackupStore) => Promise<void>,
-): Promise<void> => {
-  const cancellation = new AbortController();
-  try {
-    await withinTime(withStore(settings, work, cancellation.signal), storeTrialMsMax, settings);
-  } finally {
-    cancellation.abort();
-  }
-};
 
 /** If the running node has tried the same store, its result counts: it has to write there. */
 export const checkBackupStore = async (

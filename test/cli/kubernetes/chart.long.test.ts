@@ -27,7 +27,11 @@ interface Manifest {
 
 const helm = (parameters: readonly string[], values: object): string =>
   execFileSync('helm', [...parameters, chart, '--values', '-'], {
-    input: JSON.stringify({ image: { repository: 'stockade' }, ...values }),
+    input: JSON.stringify({
+      image: { repository: 'stockade' },
+      backups: { none: true },
+      ...values,
+    }),
     encoding: 'utf8',
     stdio: 'pipe',
   });
@@ -64,6 +68,16 @@ test('the chart passes helm lint, and renders no Secret and nothing random', nee
     assert.deepEqual(render(values).all, all);
     assert.ok(all.every(({ kind }) => kind !== 'Secret'));
   }
+});
+
+test('an install needs a store or a refusal, and an upgrade asks nothing', needsHelm, () => {
+  const undecided = { backups: {} };
+  assert.throws(() => render(undecided), /Set backups.store, or decline with backups.none=true/);
+  assert.equal(helm(['template', '--is-upgrade'], undecided), helm(['template'], {}));
+  assert.deepEqual(render({}).release.backups, {});
+  // An upgrade that adds a store reuses the values of the install.
+  const added = render({ backups: { ...everything.backups, none: true } });
+  assert.deepEqual(added.release.backups, render(everything).release.backups);
 });
 
 test("a load balancer can keep and limit its clients' addresses", needsHelm, () => {

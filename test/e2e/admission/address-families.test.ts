@@ -41,7 +41,7 @@ const formCluster = async (t: TestContext, network: Network): Promise<void> => {
   const script = `ip link set lo up; mount --bind hosts /etc/hosts; ${network.setUp ?? ':'}; exec "$@"`;
   const first = start(
     ['unshare', '-nm', 'sh', '-ec', script, 'sh'],
-    'init --name n1 --advertise n1.test --hosts ::1 --admit n2',
+    'init --name n1 --advertise n1.test --hosts ::1 --no-backups --admit n2',
   );
   const beside = (line: string) =>
     start(['nsenter', '-t', String(first.pid), '-n', '-m', `--wd=${cwd}`], line);

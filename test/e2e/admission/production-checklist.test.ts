@@ -44,7 +44,7 @@ test('the checklist leads to three voters with backups, and a login for on call'
       async (command) => void (await command.stop('SIGINT')),
     );
 
-  for (const _step of ['init', 'CA keys', 'backups']) await shell('n1', nextBlock());
+  for (const _step of ['init', 'CA keys']) await shell('n1', nextBlock());
   const [run = '', admit = ''] = nextBlock().split('\n');
   await start('n1', run).waitForOutput(/"msg":"serving"/);
   const admitting = start('n1', admit);

@@ -26,7 +26,7 @@ test('a rebuilt node accepts no write before its first backup, so it may die', a
     const directory = join(root, name);
     const addresses = ['--http-port', String(port), '--peer-port', String(port + 1)];
     const args = ['init', '--data', directory, '--name', 'n1', '--advertise', '127.0.0.1'];
-    const made = await stockade([...args, ...addresses]);
+    const made = await stockade([...args, ...addresses, '--no-backups']);
     assert.equal(made.code, 0, made.stderr);
     const config = join(directory, 'node.yaml');
     appendFileSync(
@@ -104,7 +104,7 @@ test('a store that is unmounted under a running node gets an alarm, not a backup
   const port = await freePortBase(1);
   const addresses = ['--http-port', String(port), '--peer-port', String(port + 1)];
   const args = ['init', '--data', directory, '--name', 'n1', '--advertise', '127.0.0.1'];
-  assert.equal((await stockade([...args, ...addresses])).code, 0);
+  assert.equal((await stockade([...args, ...addresses, '--no-backups'])).code, 0);
   const config = join(directory, 'node.yaml');
   appendFileSync(config, `backup:\n  auto: {store: '${storeFile}', interval: 5s, rebuild: true}\n`);
   const node = new RunningCommand(['run', '--config', config]);

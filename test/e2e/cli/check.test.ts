@@ -48,7 +48,7 @@ before(async () => {
   port = await freePortBase(1);
   const ports = ['--http-port', String(port), '--peer-port', String(port + 1)];
   const args = ['init', '--name', 'n1', '--advertise', '127.0.0.1', ...ports, '--data', directory];
-  const initResult = await stockade(args);
+  const initResult = await stockade([...args, '--no-backups']);
   assert.equal(initResult.code, 0, initResult.stderr);
 });
 after(() => rmSync(root, { recursive: true, force: true }));

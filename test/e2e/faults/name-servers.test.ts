@@ -29,7 +29,7 @@ test('nodes that know each other by name', requirement, async (t) => {
   const script = 'ip link set lo up; mount --bind resolv.conf /etc/resolv.conf; exec "$@"';
   const first = start(
     ['unshare', '-nm', 'sh', '-ec', script, 'sh'],
-    'init --name n1 --advertise n1.test --admit n2',
+    'init --name n1 --advertise n1.test --no-backups --admit n2',
   );
   const [token] = await first.waitForOutput(/STK1-n2-\S+(?=\n)/);
   const inNetwork = ['-t', String(first.pid), '-n', '-m', `--wd=${cwd}`];

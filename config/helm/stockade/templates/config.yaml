@@ -1,3 +1,6 @@
+{{- if and .Release.IsInstall (not .Values.backups.store) (not .Values.backups.none) -}}
+{{- fail "Set backups.store, or decline with backups.none=true. Without backups, a dropped table cannot be brought back: see docs/guides/kubernetes.md." -}}
+{{- end -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:

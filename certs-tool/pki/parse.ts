@@ -45,7 +45,9 @@ export interface AltNames {
 }
 
 /** The subject alternative names. Node.js escapes commas and control characters in them. */
-export const altNamesOf = ({ subjectAltName }: X509Certificate): AltNames => {
+export const altNamesOf = ({
+  subjectAltName,
+}: Pick<X509Certificate, 'subjectAltName'>): AltNames => {
   const names = subjectAltName?.split(', ') ?? [];
   const valuesOf = (type: RegExp): string[] =>
     names.filter((name) => type.test(name)).map((name) => name.replace(type, ''));

@@ -19,13 +19,14 @@ const parseHostList = (list: string): readonly string[] => {
 export const hostsOption = (description: string) =>
   new Option('--hosts <HOSTS>', description).argParser(parseHostList);
 
-type Addresses = Pick<MemberRecord, 'name' | 'peerAddress' | 'apiUrl'>;
+export type Addresses = Pick<MemberRecord, 'name' | 'peerAddress' | 'apiUrl'>;
 
 /** Normalizes a host for comparison. */
-const normalizeHost = (host: string): string =>
+export const normalizeHost = (host: string): string =>
   (URL.parse(`https://${isIPv6(host) ? `[${host}]` : host}`)?.hostname ?? host).replace(/\.$/, '');
 
-const hostsOf = ({ peerAddress, apiUrl }: Addresses): readonly string[] =>
+/** The hosts of a node's peer address and of its API, in that order. */
+export const hostsOf = ({ peerAddress, apiUrl }: Addresses): readonly string[] =>
   [peerAddress, apiUrl.replace(/^https:\/\//, '')].map((address) => {
     const hostPort = parseHostPort(address);
     if (hostPort !== undefined) return hostPort.host;

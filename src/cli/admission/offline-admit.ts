@@ -11,7 +11,7 @@ import { writeFileAtomically } from '#base/io/write-file-atomically.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { validateCsr } from '#certs-tool/pki/csr.ts';
 import { parseCertificate } from '#certs-tool/pki/parse.ts';
-import { openAdminClient } from '#cli/cluster/admin-client.ts';
+import { type AdminClient, openAdminClient } from '#cli/cluster/admin-client.ts';
 import {
   formatOfflineAdmission,
   type OfflineAdmission,
@@ -25,6 +25,7 @@ import { keyPinOf, publicKeyPinOf } from '#security/tls/certificate.ts';
 import { requireNoRotation, signJoiningNode } from './authority.ts';
 import { certifiedHosts } from './certified-hosts.ts';
 import { confirmFingerprint, fingerprintOf } from './confirmation.ts';
+import { findSharedHosts } from './shared-hosts.ts';
 
 export interface OfflineAdmitOptions {
   /** The local node's data directory. */
@@ -64,7 +65,7 @@ export const admitOffline = async (path: string, options: OfflineAdmitOptions): 
   report(`${request.name} asks to join as ${request.peerAddress}`);
   report(`its key fingerprint: ${fingerprintOf(keyPin)}; compare it with the one on its screen`);
   if (options.confirm) await confirmFingerprint({ name: request.name, keyPin });
-  const certificates = sign(request, keyPin);
+  const certificates = await sign(request, keyPin, client);
   if (keyPinOf(parseCertificate(certificates.peerCertificate)) !== keyPin) {
     throw new CodedError(
       'certificate_invalid',
@@ -90,19 +91,24 @@ export const admitOffline = async (path: string, options: OfflineAdmitOptions): 
 };
 
 /** Returns the certificates for a request whose key has this pin. */
-type Sign = (request: OfflineRequest, keyPin: string) => SignedCertificates;
+type Sign = (
+  request: OfflineRequest,
+  keyPin: string,
+  client: AdminClient,
+) => Promise<SignedCertificates>;
 
 /** @throws CodedError `config_invalid` if the CA is missing or being rotated */
 const createSigner = (options: OfflineAdmitOptions): Sign => {
   if (options.certificates !== undefined) {
     const certificates = readCertificates(resolve(options.certificates));
-    return () => certificates;
+    return async () => certificates;
   }
   const authority = AuthorityDirectory.open(options.authority, options.passphrase);
   requireNoRotation(authority.trust('peer'));
-  return (request, keyPin) => {
+  return async (request, keyPin, client) => {
+    const shared = options.readReplica ? [] : await findSharedHosts(client, authority);
     const hosts = certifiedHosts(request, {
-      named: options.hosts ?? [],
+      named: [...(options.hosts ?? []), ...shared],
       wasReached: false,
       members: [],
     });

@@ -25,6 +25,7 @@ import { keyPinOf } from '#security/tls/certificate.ts';
 import { requireNoRotation, signJoiningNode } from './authority.ts';
 import { certifiedHosts, hostsOption } from './certified-hosts.ts';
 import { confirmFingerprint } from './confirmation.ts';
+import { findSharedHosts } from './shared-hosts.ts';
 
 const seedBytes = 32;
 const pollIntervalMs = 300;
@@ -175,8 +176,10 @@ class Signer {
       );
     }
     const { members } = await client.node.status();
+    // A read replica is trusted less, so only the operator lets it stand for the cluster.
+    const shared = this.#options.readReplica ? [] : await findSharedHosts(client, authority);
     const hosts = certifiedHosts(request, {
-      named: this.#options.hosts,
+      named: [...this.#options.hosts, ...shared],
       wasReached: true,
       members,
     });

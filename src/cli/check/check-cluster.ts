@@ -5,14 +5,18 @@ import { CodedError } from '#base/errors.ts';
 import { withTimeout } from '#base/io/timers.ts';
 import { openAdminClient } from '#cli/cluster/admin-client.ts';
 import { reportedAlarms } from '#cli/cluster/reported-alarms.ts';
+import type { Survey } from '#cluster/renewal/renewal-messages.ts';
 import type { AdminStatus } from '#protocol/admin-rpc.ts';
 import type { SafetyReport } from '#server/admin/safety-report.ts';
+import { checkHosts } from './check-hosts.ts';
 import { type CheckLine, checkLine } from './check-line.ts';
 
 export interface RunningNode {
   readonly status: AdminStatus;
   /** Undefined if the node could not report it. */
   readonly safety: SafetyReport | undefined;
+  /** The members' certificates. Empty unless the node is a voter. */
+  readonly certificates: Survey['reports'];
 }
 
 const unlessRefused = (error: unknown): undefined => {
@@ -29,6 +33,7 @@ export const askRunningNode = async (data: string): Promise<RunningNode | undefi
   const asked = Promise.all([
     client.node.status('cluster').catch(unlessRefused),
     client.node.safetyReport().catch(unlessRefused),
+    client.node.surveyCertificates('connected').catch(unlessRefused),
   ]);
   const replies = await withTimeout(asked, answerMsMax, undefined);
   if (replies === undefined) {
@@ -36,8 +41,8 @@ export const askRunningNode = async (data: string): Promise<RunningNode | undefi
       hint: 'See its log, and restart it.',
     });
   }
-  const [status, safety] = replies;
-  return status && { status, safety };
+  const [status, safety, survey] = replies;
+  return status && { status, safety, certificates: survey?.reports ?? [] };
 };
 
 export const checkCluster = (running: RunningNode | undefined): readonly CheckLine[] => {
@@ -47,7 +52,7 @@ export const checkCluster = (running: RunningNode | undefined): readonly CheckLi
       checkLine('cluster', 'unchecked', `its quorum, alarms, ${subjects} need a running node`),
     ];
   }
-  const { status, safety } = running;
+  const { status, safety, certificates } = running;
   if (!status.voter) {
     const detail = `only a voter knows its quorum, ${subjects}`;
     return [...checkAlarms(status), checkLine('cluster', 'unchecked', detail)];
@@ -56,7 +61,13 @@ export const checkCluster = (running: RunningNode | undefined): readonly CheckLi
     safety === undefined
       ? [checkLine('cluster', 'unchecked', `the running node does not report ${subjects}`)]
       : [...checkBackups(safety), ...checkSettings(safety), checkRenewal(safety)];
-  return [checkQuorum(status), ...checkLag(status), ...details, ...checkAlarms(status)];
+  return [
+    checkQuorum(status),
+    ...checkLag(status),
+    ...details,
+    ...checkHosts(status.members, certificates),
+    ...checkAlarms(status),
+  ];
 };
 
 const checkQuorum = ({ members, leader }: AdminStatus): CheckLine => {

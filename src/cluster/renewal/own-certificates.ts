@@ -21,6 +21,7 @@ import {
 } from '#security/tls/material.ts';
 import {
   type Change,
+  httpsNamesLengthMax,
   isBuiltIn,
   type LeafName,
   leafNames,
@@ -74,6 +75,7 @@ export class OwnCertificates {
     return {
       wallMs: Math.round(clock.wallMs()),
       certificates,
+      httpsNames: (this.#leaf('https').subjectAltName ?? '').slice(0, httpsNamesLengthMax),
       nextKeys: this.#nextPublicKeys(),
       trust: { peer: this.#builtInCas('peer'), client: this.#builtInCas('client') },
       linkIssuers: [...new Set(linkIssuers)],
@@ -169,8 +171,12 @@ export class OwnCertificates {
     return { peer: publicKeyOf('peer'), https: publicKeyOf('https') };
   }
 
+  #leaf(leaf: LeafName): X509Certificate {
+    return new X509Certificate(this.#read(leafPathsOf(this.#paths, leaf).certificate));
+  }
+
   #builtInLeaf(leaf: LeafName): string {
-    const certificate = new X509Certificate(this.#read(leafPathsOf(this.#paths, leaf).certificate));
+    const certificate = this.#leaf(leaf);
     return this.#isBuiltIn(certificate) ? certificate.toString() : '';
   }
 

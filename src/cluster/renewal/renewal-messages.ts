@@ -17,10 +17,15 @@ export const authorityOfLeaf = { peer: 'peer', https: 'client' } as const;
 export type LeafName = keyof typeof authorityOfLeaf;
 export const leafNames: readonly LeafName[] = ['peer', 'https'];
 
+/** As much as the largest certificate that a node serves could name. */
+export const httpsNamesLengthMax = 100 * 1024;
+
 export const reportSchema = Type.Object({
   wallMs: count(),
   /** Empty for a certificate of another PKI. */
   certificates: pair,
+  /** Since 2.0: the subject alternative names of its HTTPS certificate, whoever has issued it. */
+  httpsNames: Type.Optional(Type.String({ maxLength: httpsNamesLengthMax })),
   /** The public halves of the keys that the node has made for its next certificates. */
   nextKeys: pair,
   /** The built-in CAs in each of its CA files. */
@@ -75,7 +80,8 @@ export interface Survey {
 
 /** What a voter offers to the process that holds the CA keys. */
 export interface RenewalService {
-  surveyCertificates(): Promise<Survey>;
+  /** With `connected`, it waits neither for a quorum nor for members that are down. */
+  surveyCertificates(scope?: 'connected'): Promise<Survey>;
   /** Passes an order to a member, and returns its next report. */
   orderCertificates(request: { readonly name: string; readonly order: Order }): Promise<Report>;
 }

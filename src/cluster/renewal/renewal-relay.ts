@@ -20,6 +20,8 @@ import {
 } from './renewal-messages.ts';
 
 const callTimeoutMs = 30_000;
+/** For a survey that a person waits for. */
+const connectedTimeoutMs = 5000;
 
 export interface RenewalRelayOptions {
   readonly self: ExpectedNode;
@@ -48,7 +50,7 @@ export class RenewalRelay implements RenewalService {
   }
 
   /** @throws CodedError `not_ready` if this node is not a voter */
-  async surveyCertificates(): Promise<Survey> {
+  async surveyCertificates(scope?: 'connected'): Promise<Survey> {
     const { self, lifetimeMs, members, catchUp } = this.#options;
     const record = members.record(self.name);
     if (record === undefined || record.readReplica === true) {
@@ -60,13 +62,13 @@ export class RenewalRelay implements RenewalService {
         },
       );
     }
-    const hasQuorum = await catchUp();
+    const hasQuorum = scope !== 'connected' && (await catchUp());
     const reports = new Map<string, Report>();
     const missing = new Map<string, string>();
     await Promise.all(
       members.all.map(async ({ name }) => {
         try {
-          const report = await this.#call(name, undefined);
+          const report = await this.#call(name, undefined, scope);
           // Throws for a malformed certificate, which must not keep the others from being renewed.
           dueCertificates(report, lifetimeMs);
           reports.set(name, report);
@@ -92,13 +94,15 @@ export class RenewalRelay implements RenewalService {
     return this.#options.runAudited(action, () => this.#call(name, order));
   }
 
-  async #call(name: string, order: Order | undefined): Promise<Report> {
+  async #call(name: string, order: Order | undefined, scope?: 'connected'): Promise<Report> {
     const { self, members, peers } = this.#options;
     if (members.record(name) === undefined) throw new CodedError('not_found', 'it is not a member');
     if (isNameDenied(members.committed.denied, name)) {
       throw new CodedError('permission_denied', 'it is denied');
     }
     if (name === self.name) return this.#respond(order);
+    if (scope === 'connected')
+      return peers.calls.call(name, peerCalls.certificates, {}, connectedTimeoutMs);
     const calls = peers.transport.isUp(name) ? peers.calls : this.#expiredCalls;
     const request = order === undefined ? {} : { order };
     return calls.call(name, peerCalls.certificates, request, callTimeoutMs);

@@ -117,7 +117,7 @@ export const createAdminService = (channel: Channel, context: AdminContext) => {
 
     safetyReport: () => collectSafetyReport(node),
 
-    surveyCertificates: () => renewal.surveyCertificates(),
+    surveyCertificates: (scope?: 'connected') => renewal.surveyCertificates(scope),
 
     orderCertificates: (request: { name: string; order: Order }) =>
       renewal.orderCertificates(request),

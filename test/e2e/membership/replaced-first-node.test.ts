@@ -26,6 +26,9 @@ test('removing the renewing node raises an alarm, until an early copy of the CA 
     });
 
   const first = await runFirst(cluster);
+  const onFirst = (...args: readonly string[]) =>
+    cluster.command([...args, '--data', cluster.node(0).directory]).expectExit(0);
+  await onFirst('renew', 'n1', '--hosts', '127.0.0.1,db.example.com');
   const copy = join(cluster.directory, 'copy');
   cpSync(cluster.node(0).pathOf('authority'), copy, { recursive: true });
   chmodSync(copy, 0o700);
@@ -36,8 +39,14 @@ test('removing the renewing node raises an alarm, until an early copy of the CA 
     /^ok +fault tolerance +survives 1 failure: 3 of 3 /m,
     /^WEAK +settings of the voters +cluster.replicaWrites is true on n1 and n2, but false on n3$/m,
     /^ok +certificate renewal +by n1$/m,
+    /^ok +hosts of the voters +all HTTPS certificates name db.example.com$/m,
     /^ok +alarms /m,
   );
+  await onFirst('renew', 'n3', '--hosts', 'n3.example.com');
+  await checkShows(
+    /^WEAK +hosts of the voters +the HTTPS certificate of n3 lacks db.example.com: .*\n.* stockade renew n3 --hosts n3.example.com,db.example.com$/m,
+  );
+  await onFirst('renew', 'n3', '--hosts', '127.0.0.1,db.example.com');
 
   await first.stop();
   await checkShows(

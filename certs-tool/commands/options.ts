@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import { Command, Option } from '@commander-js/extra-typings';
 import { integerIn } from '#base/command-line/parsers.ts';
 import { systemFiles } from '#base/io/file-system.ts';
+import { textOf } from '#base/text/decode.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { readPrivateText } from '#config/data-directory/node-files.ts';
 import { authorityKinds } from '#security/tls/certificate.ts';
@@ -34,7 +35,8 @@ export type SigningOptions = ReturnType<ReturnType<typeof signingCommand>['opts'
 /** Reads the value of `--passphrase-file`, if given, and strips one trailing newline. */
 export const readPassphrase = (path: string | undefined): string | undefined => {
   if (path === undefined) return undefined;
-  const text = path === '-' ? readFileSync(0, 'utf8') : readPrivateText(path, systemFiles);
+  const text =
+    path === '-' ? textOf(readFileSync(0), 'standard input') : readPrivateText(path, systemFiles);
   return text.replace(/\r?\n$/, '');
 };
 

@@ -2,6 +2,7 @@
 // an error that suggests the closest known key.
 
 import { dirname, join, resolve } from 'node:path';
+import { closest } from 'fastest-levenshtein';
 import { CodedError } from '#base/errors.ts';
 import { followLink } from '#base/io/file-system.ts';
 import { parseYaml } from '#base/io/yaml-text.ts';
@@ -12,9 +13,15 @@ import { refuseConflicts } from './conflicts.ts';
 import { withMemoryBudget } from './node-memory.ts';
 import { type Address, nextPort, requireDistinctAddresses } from './own-addresses.ts';
 import { targetVariable } from './process-environment.ts';
-import { configError, invalidValue, isSize, type Section, Setting } from './setting.ts';
+import {
+  configError,
+  invalidValue,
+  isSize,
+  ListSetting,
+  type Section,
+  Setting,
+} from './setting.ts';
 import { environmentNameOf, type Settings, sections, settings } from './settings.ts';
-import { closestName } from './spelling.ts';
 
 /** A node's settings as in settings.ts, with the defaults that depend on other settings. */
 export type NodeConfig = Settings & {
@@ -82,13 +89,13 @@ const withDependentDefaults = (given: Settings): Omit<NodeConfig, 'givenTexts'> 
   };
 };
 
+const unknownSetting = (key: string): CodedError =>
+  configError(`there is no setting ${key}`, `Did you mean ${closest(key, [...settings.keys()])}?`);
+
 /** Flags and variables are text, so a number or boolean is recognized by the setting's type. */
 const checkValue = (key: string, text: string): void => {
   const schema = settings.get(key)?.schema;
-  if (schema === undefined) {
-    const nearest = closestName(key, [...settings.keys()]);
-    throw configError(`there is no setting ${key}`, `Did you mean ${nearest}?`);
-  }
+  if (schema === undefined) throw unknownSetting(key);
   // A list is JSON, which its setting checks.
   if (schema.type === 'array') return;
   let value: unknown = text;
@@ -124,6 +131,11 @@ const flatten = (prefix: string, value: unknown, path: string): [string, string]
   if (typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean') {
     return [[prefix, String(value)]];
   }
+  // A section in which every setting is commented out.
+  if (value === null && [...settings.keys()].some((key) => key.startsWith(`${prefix}.`))) return [];
+  const isList = Array.isArray(value) && value.every((item) => typeof item === 'string');
+  if (isList && settings.get(prefix) instanceof ListSetting) return [[prefix, value.join()]];
+  if (!settings.has(prefix) && prefix !== '') throw unknownSetting(prefix);
   throw configError(
     `${prefix} in ${path} must be a string or a number`,
     'Give it one plain value.',
@@ -155,7 +167,7 @@ const environmentValues = (environment: Environment): [string, string][] => {
   if (misspelt !== undefined) {
     throw configError(
       `the environment variable ${misspelt} does not match any setting`,
-      `Did you mean ${closestName(misspelt, known)}?`,
+      `Did you mean ${closest(misspelt, known)}?`,
     );
   }
   return [...keysByVariable].flatMap(([name, key]): [string, string][] => {

@@ -131,12 +131,15 @@ export interface ListItem<Item> {
   readonly parse: (text: string) => Item | undefined;
 }
 
+/** In a file, its items may also be a sequence of YAML. */
+export class ListSetting<Item> extends Setting<readonly Item[]> {}
+
 /** A comma-separated list, empty by default. */
 export const list = <Item>(
   { expected, parse }: ListItem<Item>,
   description: string,
 ): Setting<readonly Item[]> =>
-  new Setting(Type.String({ description, default: '' }), (value, { key }) =>
+  new ListSetting(Type.String({ description, default: '' }), (value, { key }) =>
     (value === '' ? [] : value.split(',').map((item) => item.trim())).map((item) => {
       const parsed = parse(item);
       if (parsed !== undefined) return parsed;

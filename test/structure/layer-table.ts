@@ -140,6 +140,8 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'string-width', only: ['cli/shell/'] },
   { module: 'csv-parse', only: ['cli/shell/'] },
   { module: '@exodus/bytes/encoding-lite.js', only: ['base/text/decode.ts'] },
+  { module: 'jsonc-parser', only: ['base/json/strict-json.ts'] },
+  { module: 'fastest-levenshtein', only: ['config/', 'cli/'] },
   { module: 'pino', only: ['base/telemetry/'] },
   { module: 'msgpackr/pack', only: ['base/ipc/message-codec.ts'] },
   { module: 'protobufjs/light.js', only: ['protocol/protobuf.ts'] },

@@ -13,7 +13,7 @@ import { asInProduction } from '#test/harness/command.ts';
 import { emptyClusterAt } from '#test/harness/join.ts';
 import { Load } from '../soak/load.ts';
 import { formCluster } from '../soak/nodes.ts';
-import { renderScreen, Screen } from './screen.ts';
+import { renderScreen, screenAfter, terminalSize } from './screen.ts';
 
 const chromiumFile = '/usr/bin/chromium';
 const scriptFile = '/usr/bin/script';
@@ -65,19 +65,20 @@ const captureTerminal = async (
   delayMs: number,
 ): Promise<string> => {
   const options = '--disable-warning=ExperimentalWarning';
-  const command = ['stty cols 112 rows 40;', process.execPath, options, program, ...args].join(' ');
+  const size = `stty cols ${terminalSize.cols} rows ${terminalSize.rows};`;
+  const command = [size, process.execPath, options, program, ...args].join(' ');
   const child = spawn(scriptFile, ['-qfc', command, '/dev/null'], {
     stdio: ['pipe', 'pipe', 'ignore'],
     env: { PATH: '/usr/bin:/bin', TERM: 'xterm', HOME: directory },
   });
-  const screen = new Screen();
-  child.stdout.on('data', (chunk: Buffer) => screen.write(chunk.toString()));
+  const output: Buffer[] = [];
+  child.stdout.on('data', (chunk: Buffer) => output.push(chunk));
   await pause(delayMs);
   for (const line of inputLines) {
     child.stdin.write(`${line}\r`);
     await pause(delayMs / 2);
   }
-  const { text } = screen;
+  const text = await screenAfter(Buffer.concat(output));
   child.kill();
   return text;
 };

@@ -53,7 +53,11 @@ export const requireWritable = async (store: BackupStore): Promise<void> => {
   }
 };
 
-/** Runs `work` with a store, and cancels it if it is late. @throws its error, or CodedError `timeout` */
+/**
+ * Runs `work` with a store, and cancels it if it is late.
+ *
+ * @throws its error, or CodedError `timeout`
+ */
 export const tryStore = async (
   settings: StoreSettings,
   work: (store: BackupStore) => Promise<void>,

@@ -8,6 +8,7 @@ import { type FileReader, type FileSystem, readStart, systemFiles } from '#base/
 import { readPrivateFile } from '#base/io/private-path.ts';
 import { parseJsonFile } from '#base/json/schema.ts';
 import { closedObject, taggedUnion } from '#base/json/shapes.ts';
+import { textOf } from '#base/text/decode.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { isPrunedDirectory } from '#config/data-directory/linked-directories.ts';
 import { processEnvironment } from '#config/process-environment.ts';
@@ -235,7 +236,7 @@ const readCaFile = (path: string, files: FileReader): string =>
 
 const readText = (path: string, read: () => Buffer): string => {
   try {
-    return read().toString('utf8');
+    return textOf(read(), path);
   } catch (cause) {
     if (cause instanceof CodedError) throw cause;
     throw new CodedError('config_invalid', `${path} cannot be read: ${messageOf(cause)}`, {

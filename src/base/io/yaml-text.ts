@@ -3,7 +3,7 @@
 import { dump, load, YAMLException } from 'js-yaml';
 
 /** Matches a document with only whitespace and comments. */
-const emptyText = /^\uFEFF?(?:[ \t\r\n]|#[^\r\n]*(?:[\r\n]|$))*$/;
+const emptyText = /^(?:[ \t\r\n]|#[^\r\n]*(?:[\r\n]|$))*$/;
 
 /** Returns null for an empty document. @throws Error with the reason and the line */
 export const parseYaml = (text: string): unknown => {

@@ -1,6 +1,7 @@
 // Checks the syntax of JSON more strictly than JSON.parse: duplicate keys and excessive nesting are
 // errors. Errors have a line number and never quote a value, which may be a secret. It is slow, so
 // it is used only for files and uncommon request bodies.
+import { printParseErrorCode, visit } from 'jsonc-parser';
 
 /** Where a value starts, counted from line 1, and the same for its members or items. */
 export interface Outline {
@@ -14,12 +15,34 @@ export type StrictJson =
   | { readonly kind: 'valid'; readonly outline: Outline }
   | { readonly kind: 'fault'; readonly line: number; readonly reason: string };
 
-const scalarPattern = /true|false|null|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
-const spacePattern = /[ \t\r\n]*/y;
-/** Finds the end of a string, which JSON.parse then decodes. */
-const stringPattern = /"(?:[^"\\]|\\.)*"/sy;
+const invalidString = 'a string contains a control character or an invalid escape';
 
-class ParseError extends Error {}
+const reasons: Partial<Record<ReturnType<typeof printParseErrorCode>, string>> = {
+  PropertyNameExpected: 'a key in double quotes is missing',
+  ColonExpected: 'a colon is missing after a key',
+  CommaExpected: 'a comma is missing',
+  CloseBraceExpected: 'a comma or } is missing',
+  CloseBracketExpected: 'a comma or ] is missing',
+  EndOfFileExpected: 'unexpected text after the value',
+  InvalidCommentToken: 'JSON has no comments; remove this one',
+  UnexpectedEndOfComment: 'JSON has no comments; remove this one',
+  UnexpectedEndOfString: 'unterminated string',
+  InvalidSymbol: 'a value is missing, or text is not in double quotes',
+  ValueExpected: 'a value is missing',
+  InvalidUnicode: invalidString,
+  InvalidEscapeCharacter: invalidString,
+  InvalidCharacter: invalidString,
+};
+
+/** Ends the parser, which would go on after an error. */
+class Fault extends Error {
+  readonly line: number;
+
+  constructor(lineIndex: number, reason: string) {
+    super(reason);
+    this.line = lineIndex + 1;
+  }
+}
 
 /**
  * Checks that `text` is exactly one JSON value.
@@ -27,105 +50,44 @@ class ParseError extends Error {}
  * @param depthMax how many arrays and objects may be open at once
  */
 export const checkStrictJson = (text: string, depthMax: number): StrictJson => {
-  const parser = new Parser(text, depthMax);
+  const top = new Map<string, Outline>();
+  const open = [top];
+  let key: string | undefined;
+  const add = (outline: Outline): void => {
+    const parent = open.at(-1) ?? top;
+    parent.set(key ?? String(parent.size), outline);
+    key = undefined;
+  };
+  const begin = (_offset: number, _length: number, line: number): void => {
+    if (open.length > depthMax) throw new Fault(line, `nested deeper than ${depthMax}`);
+    const children = new Map<string, Outline>();
+    add({ line: line + 1, children });
+    open.push(children);
+  };
+  const visitor: Parameters<typeof visit>[1] = {
+    onObjectBegin: begin,
+    onArrayBegin: begin,
+    onObjectEnd: () => open.pop(),
+    onArrayEnd: () => open.pop(),
+    onLiteralValue: (_value, _offset, _length, line) => add({ line: line + 1 }),
+    onObjectProperty: (name, _offset, _length, line) => {
+      if (open.at(-1)?.has(name))
+        throw new Fault(line, `the key ${JSON.stringify(name)} is given twice`);
+      key = name;
+    },
+    onError: (code, offset, _length, line) => {
+      const next = text.charAt(offset);
+      if (/[\]}]/.test(next) && text.slice(0, offset).trimEnd().endsWith(','))
+        throw new Fault(line, `trailing comma before ${next}`);
+      const name = next === '#' ? 'InvalidCommentToken' : printParseErrorCode(code);
+      throw new Fault(line, reasons[name] ?? 'a number is invalid');
+    },
+  };
   try {
-    return { kind: 'valid', outline: parser.parseDocument() };
+    visit(text, visitor, { disallowComments: true });
+    return { kind: 'valid', outline: top.get('0') ?? { line: 1 } };
   } catch (error) {
-    if (!(error instanceof ParseError)) throw error;
-    return { kind: 'fault', line: parser.line, reason: error.message };
+    if (!(error instanceof Fault)) throw error;
+    return { kind: 'fault', line: error.line, reason: error.message };
   }
 };
-
-class Parser {
-  readonly #text: string;
-  readonly #depthMax: number;
-  #offset = 0;
-  line = 1;
-
-  constructor(text: string, depthMax: number) {
-    this.#text = text;
-    this.#depthMax = depthMax;
-  }
-
-  parseDocument(): Outline {
-    const outline = this.#parseValue(0);
-    this.#skipWhitespace();
-    if (this.#offset < this.#text.length) throw new ParseError('unexpected text after the value');
-    return outline;
-  }
-
-  #parseValue(depth: number): Outline {
-    this.#skipWhitespace();
-    const line = this.line;
-    const first = this.#text[this.#offset];
-    if (first === '{') return { line, children: this.#parseChildren('}', depth) };
-    if (first === '[') return { line, children: this.#parseChildren(']', depth) };
-    if (first === '"') this.#parseString();
-    else if (this.#match(scalarPattern) === undefined) throw new ParseError('a value is missing');
-    return { line };
-  }
-
-  #parseChildren(bracket: '}' | ']', depth: number): ReadonlyMap<string, Outline> {
-    if (depth === this.#depthMax) throw new ParseError(`nested deeper than ${this.#depthMax}`);
-    this.#offset += 1;
-    const children = new Map<string, Outline>();
-    while (!this.#consumeSeparator(bracket, children.size === 0)) {
-      const key = bracket === ']' ? String(children.size) : this.#parseKey();
-      if (children.has(key)) throw new ParseError(`the key ${JSON.stringify(key)} is given twice`);
-      children.set(key, this.#parseValue(depth + 1));
-    }
-    return children;
-  }
-
-  #parseKey(): string {
-    if (this.#text[this.#offset] !== '"') throw new ParseError('a key in double quotes is missing');
-    const key = this.#parseString();
-    this.#skipWhitespace();
-    if (this.#text[this.#offset] !== ':') throw new ParseError('a colon is missing after a key');
-    this.#offset += 1;
-    return key;
-  }
-
-  /**
-   * Returns true at the end of a list. Otherwise consumes the comma before any item but the first.
-   */
-  #consumeSeparator(bracket: string, first: boolean): boolean {
-    this.#skipWhitespace();
-    const next = this.#text[this.#offset];
-    if (next === bracket) {
-      this.#offset += 1;
-      return true;
-    }
-    if (first) return false;
-    if (next !== ',') throw new ParseError(`a comma or ${bracket} is missing`);
-    this.#offset += 1;
-    this.#skipWhitespace();
-    if (this.#text[this.#offset] === bracket)
-      throw new ParseError(`trailing comma before ${bracket}`);
-    return false;
-  }
-
-  #parseString(): string {
-    const source = this.#match(stringPattern);
-    if (source === undefined) throw new ParseError('unterminated string');
-    try {
-      const value: unknown = JSON.parse(source);
-      if (typeof value === 'string') return value;
-    } catch {
-      // The position in the message of JSON.parse would be relative to this fragment.
-    }
-    throw new ParseError('a string contains a control character or an invalid escape');
-  }
-
-  #skipWhitespace(): void {
-    const space = this.#match(spacePattern) ?? '';
-    for (const character of space) if (character === '\n') this.line += 1;
-  }
-
-  #match(pattern: RegExp): string | undefined {
-    pattern.lastIndex = this.#offset;
-    const text = pattern.exec(this.#text)?.[0];
-    if (text !== undefined) this.#offset += text.length;
-    return text;
-  }
-}

@@ -1,17 +1,20 @@
 // Turns a person's file into text, by WHATWG's rule: a byte order mark chooses UTF-16, as
 // PowerShell writes it, and anything else must be UTF-8. Other encodings are refused, because a
 // guess would store the wrong characters without a word.
-import { getBOMEncoding, TextDecoder } from '@exodus/bytes/encoding-lite.js';
+import { getBOMEncoding, legacyHookDecode, TextDecoder } from '@exodus/bytes/encoding-lite.js';
 import { CodedError } from '#base/errors.ts';
 
-/** Makes the error for bytes that are not text. `reason` includes the command that converts them. */
+/** Makes the error for a line that is not text. `reason` follows a subject, as in "line 3 ...". */
 export type DecodingFault = (line: number, reason: string) => Error;
 
 const conversionFrom = (encoding: string): string =>
   `convert it with: iconv -f ${encoding} -t UTF-8 FILE > NEW_FILE`;
 
-const invalidReason = `it is not valid UTF-8 or UTF-16; if the file is in Windows-1252 or Latin-1, ${conversionFrom('WINDOWS-1252')}`;
-const nulReason = `it has a NUL character, so the file is not text; if it is UTF-16 without a byte order mark, ${conversionFrom('UTF-16LE')}`;
+const invalidReason = `is not valid UTF-8 or UTF-16; if the file is in Windows-1252 or Latin-1, ${conversionFrom('WINDOWS-1252')}`;
+const nulReason = `has a NUL character; if the file is UTF-16 without a byte order mark, ${conversionFrom('UTF-16LE')}`;
+
+/** Bounds the search for invalid bytes, and the strings that a large chunk becomes. */
+const pieceBytes = 64 * 1024;
 
 const decoderFor = (start: Uint8Array): InstanceType<typeof TextDecoder> =>
   new TextDecoder(getBOMEncoding(start) ?? 'utf-8', { fatal: true });
@@ -35,11 +38,16 @@ export class FileDecoder {
    * @throws the error of `fault`, after yielding the text before the invalid bytes
    */
   *decode(chunk?: Uint8Array): Generator<string> {
-    const stream = chunk !== undefined;
-    let bytes = chunk ?? new Uint8Array();
+    if (chunk === undefined) return yield* this.#decodePiece(new Uint8Array(), false);
+    for (let at = 0; at < chunk.length; at += pieceBytes)
+      yield* this.#decodePiece(chunk.subarray(at, at + pieceBytes), true);
+  }
+
+  *#decodePiece(piece: Uint8Array, stream: boolean): Generator<string> {
+    let bytes = piece;
     if (this.#decoders === undefined) {
       if (this.#held.length > 0) bytes = Buffer.concat([this.#held, bytes]);
-      this.#held = bytes.slice(0, 1);
+      this.#held = Uint8Array.from(bytes.subarray(0, 1));
       if (bytes.length < 2 && stream) return;
       this.#decoders = [decoderFor(bytes), decoderFor(bytes)];
     }
@@ -96,7 +104,10 @@ export async function* textOfStream(
  */
 export const textOf = (bytes: Uint8Array, name: string): string => {
   const decoder = new FileDecoder(
-    (line, reason) => new CodedError('bad_request', `${name}: line ${line}: ${reason}`),
+    (line, reason) => new CodedError('bad_request', `${name}: line ${line} ${reason}`),
   );
   return [...decoder.decode(bytes), ...decoder.decode()].join('');
 };
+
+/** The start of a file, only for recognizing it: bytes that are not text become U+FFFD. */
+export const previewOf = (start: Uint8Array): string => legacyHookDecode(start);

@@ -12,6 +12,7 @@ import { systemClock } from '#base/io/clock.ts';
 import { followLink, systemFiles } from '#base/io/file-system.ts';
 import type { HostPort } from '#base/io/host-port.ts';
 import { cryptoRandom } from '#base/io/random.ts';
+import { textOf } from '#base/text/decode.ts';
 import { httpPortOption, parseNodeName, peerPortOption } from '#cli/options.ts';
 import { checkResumedDirectory, newDirectoryOption, requirePath } from '#cli/target.ts';
 import { type JoinResult, joinCluster } from '#cluster/join/join-client.ts';
@@ -100,7 +101,7 @@ const readToken = async (
   file: string | undefined,
 ): Promise<string> => {
   if (file !== undefined) return readPublicText(resolve(file), systemFiles);
-  if (argument === '-') return (await readStandardInput(tokenTextBytesMax)).toString();
+  if (argument === '-') return textOf(await readStandardInput(tokenTextBytesMax), 'standard input');
   if (argument === undefined) {
     throw new CodedError('usage', 'the token is missing', {
       hint: 'Paste the line that `stockade admit` or `stockade init --admit` printed.',

@@ -12,7 +12,13 @@ import { saveOutput } from '#base/io/save-output.ts';
 import { withTimeout } from '#base/io/timers.ts';
 import { idempotencyRetentionMs } from '#base/limits.ts';
 import type { ApiClient } from '#cli/client/api-client.ts';
-import { inputError, inputKindOf, openInput, readScriptFile } from '#cli/client/transfer.ts';
+import {
+  inputError,
+  inputKindOf,
+  isEmptyFile,
+  openInput,
+  readScriptFile,
+} from '#cli/client/transfer.ts';
 import { isGzip } from '#db/backup/compression.ts';
 import {
   keysAdvice,
@@ -97,7 +103,7 @@ const withPlainFile = async (file: string, work: (path: string) => Promise<void>
 };
 
 const requireSteppable = (file: string, start: Buffer): void => {
-  if (start.length === 0) throw inputError(`${file} is empty`);
+  if (isEmptyFile(start)) throw inputError(`${file} is empty`);
   const kind = inputKindOf(start);
   if (kind === 'sql') return;
   const message =

@@ -12,6 +12,7 @@ import { systemFiles } from '#base/io/file-system.ts';
 import { readChunks } from '#base/io/large-file.ts';
 import { checkOutput, fileError, saveOutput, standardOutput } from '#base/io/save-output.ts';
 import { payloadBytesMax } from '#base/limits.ts';
+import { previewOf } from '#base/text/decode.ts';
 import { planSteps } from '#cli/backups/script-steps.ts';
 import { gunzipBytes, isGzip } from '#db/backup/compression.ts';
 import { readScript, type ScriptStatement } from '#db/load/read-script.ts';
@@ -120,9 +121,12 @@ const replaceHint =
 export const inputError = (message: string): CodedError =>
   new CodedError('backup_invalid', message, { hint: 'Nothing was changed. Choose another file.' });
 
+/** Whether a file with these first bytes has nothing, or only a byte order mark. */
+export const isEmptyFile = (start: Buffer): boolean => previewOf(start) === '';
+
 /** What the first bytes of uncompressed input show it to be. Encrypted input is a `file`. */
 export const inputKindOf = (start: Buffer): 'file' | 'undo' | 'sql' => {
-  const text = start.toString('utf8', 0, 64).trimStart();
+  const text = previewOf(start.subarray(0, 64)).trimStart();
   if (/^(?:SQLite format|age-encryption\.org\/)/.test(text)) return 'file';
   return text.startsWith('-- Written by stockade undo.') ? 'undo' : 'sql';
 };
@@ -197,7 +201,8 @@ export const loadFile = async (client: ApiClient, file: string, replace = false)
       if (headBytes > headBytesMax) break;
     }
     // The server would accept it as SQL text without statements.
-    if (headBytes === 0) throw inputError(`${file} is empty`);
+    if (isEmptyFile(Buffer.concat(head, Math.min(headBytes, 64))))
+      throw inputError(`${file} is empty`);
     const send = (query: string) => upload(client, `/db/load${query}`, chunks(), bytes);
     const kind = await kindOfHead(head);
     if (replace || kind === 'file') return await send(replace ? '?replace' : '');

@@ -5,13 +5,13 @@
 import { X509Certificate } from 'node:crypto';
 import { resolve } from 'node:path';
 import { InvalidArgumentError } from '@commander-js/extra-typings';
+import { closest } from 'fastest-levenshtein';
 import { CodedError } from '#base/errors.ts';
 import { type ClusterId, clusterIdFrom, isUserName } from '#base/identity/names.ts';
 import { systemFiles } from '#base/io/file-system.ts';
 import { parseNodeName } from '#cli/options.ts';
 import { targetCommand, withTargetNode } from '#cli/target.ts';
 import { readPublicText } from '#config/data-directory/node-files.ts';
-import { closestName } from '#config/spelling.ts';
 import type { AdminDeny, DenialsInForce, DenyContext } from '#protocol/admin-rpc.ts';
 import { type DeniedRecord, isUserDenial, removalMark, userDenialName } from '#protocol/member.ts';
 import type { UserEntry } from '#security/auth/auth-file-schema.ts';
@@ -228,7 +228,7 @@ const requireKnownUser = (name: string, context: Context, holders: readonly stri
   const earlier = [...holders, ...removed.map((denial) => denial.name)];
   if (present.includes(name) || earlier.includes(userDenialName(name))) return;
   throw new CodedError('not_found', `there is no user ${name}, so no present user is locked out`, {
-    hint: `Did you mean ${closestName(name, present)}? If ${name} was removed earlier, its certificates are now denied.`,
+    hint: `Did you mean ${closest(name, present)}? If ${name} was removed earlier, its certificates are now denied.`,
   });
 };
 

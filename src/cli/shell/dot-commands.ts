@@ -1,5 +1,6 @@
 // The shell's dot commands. `.help` and tab completion are generated from the tables below.
 
+import { closest } from 'fastest-levenshtein';
 import stringWidth from 'string-width';
 import { inform } from '#base/command-line/process-io.ts';
 import { CodedError, messageOf } from '#base/errors.ts';
@@ -7,7 +8,6 @@ import { formatTable } from '#base/text/table.ts';
 import { workTimeoutMs } from '#cli/client/api-client.ts';
 import { reap, takeSnapshot } from '#cli/client/maintenance-commands.ts';
 import { loadFile, saveBackup } from '#cli/client/transfer.ts';
-import { closestName } from '#config/spelling.ts';
 import { quoteString } from '#db/sql/names.ts';
 import { scriptStatementOf } from '#db/sql/split-sql.ts';
 import { levels } from './connection.ts';
@@ -292,7 +292,7 @@ const hintForUnknown = (name: string): string => {
   for (const [names, alternative] of Object.entries(alternatives)) {
     if (names.split(' ').includes(withoutDot)) return alternative;
   }
-  return `Did you mean ${closestName(name, dotCommands.map(nameOfCommand))}? .help lists them.`;
+  return `Did you mean ${closest(name, dotCommands.map(nameOfCommand))}? .help lists them.`;
 };
 
 const acceptsArgumentCount = (usage: string, count: number): boolean => {

@@ -1,14 +1,12 @@
 // Reads SQL scripts, and detects statements that depend on the state of their connection. Where the
 // shell cannot keep that state, a script written for sqlite3 could otherwise change the wrong rows.
 
-import { isUtf8 } from 'node:buffer';
 import { CodedError, messageOf } from '#base/errors.ts';
 import { openStream } from '#base/io/file-streams.ts';
+import { textOfStream } from '#base/text/decode.ts';
 import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 import { splitSql } from '#http/hrana/sql-text.ts';
 import { atOnce } from '#protocol/sliced.ts';
-
-const lineFeed = 0x0a;
 
 /**
  * Yields the bytes of a file that the user has named, in chunks.
@@ -23,34 +21,22 @@ export async function* readInputFile(path: string, name = path): AsyncGenerator<
   }
 }
 
-const decodeLine = (parts: readonly Buffer[], line: number): string => {
-  const bytes = Buffer.concat(parts);
-  if (isUtf8(bytes)) return bytes.toString();
-  throw new CodedError('bad_request', `line ${line} is not valid UTF-8`, {
-    hint: 'Convert the script, for example with: iconv -f latin1 -t utf8',
-  });
-};
-
 /**
  * Splits at line feeds only: carriage returns and Unicode separators may be part of a string.
  *
- * @throws CodedError `bad_request` for invalid UTF-8, which decoding would silently alter
+ * @throws CodedError `bad_request` for a line that is not text
  */
 export async function* readScriptLines(chunks: AsyncIterable<Buffer>): AsyncGenerator<string> {
-  // A line is decoded only when it is complete, because a chunk can end inside a character.
-  let parts: Buffer[] = [];
-  let line = 1;
-  for await (const chunk of chunks) {
-    let from = 0;
-    for (let end = chunk.indexOf(lineFeed); end >= 0; end = chunk.indexOf(lineFeed, from)) {
-      yield decodeLine([...parts, chunk.subarray(from, end)], line);
-      parts = [];
-      line += 1;
-      from = end + 1;
-    }
-    parts.push(chunk.subarray(from));
+  const notText = (line: number, reason: string): Error =>
+    new CodedError('bad_request', `line ${line} ${reason}`);
+  let unfinished = '';
+  for await (const text of textOfStream(chunks, notText)) {
+    const [first = '', ...others] = text.split('\n');
+    const lines = [unfinished + first, ...others];
+    unfinished = lines.pop() ?? '';
+    yield* lines;
   }
-  yield decodeLine(parts, line);
+  yield unfinished;
 }
 
 const escapes: Readonly<Record<string, string>> = { t: '\t', n: '\n', r: '\r', f: '\f', v: '\v' };

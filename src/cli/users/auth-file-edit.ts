@@ -2,6 +2,7 @@
 
 import { dirname, resolve } from 'node:path';
 import { Option } from '@commander-js/extra-typings';
+import { closest } from 'fastest-levenshtein';
 import { CodedError } from '#base/errors.ts';
 import { systemEffects } from '#base/io/effects.ts';
 import { followLink, systemErrorCode } from '#base/io/file-system.ts';
@@ -11,7 +12,6 @@ import { requireInside } from '#cli/found-directory.ts';
 import { readTargetConfig } from '#cli/node-config.ts';
 import { findTarget, type TargetOptions, targetCommand } from '#cli/target.ts';
 import { readPrivateText } from '#config/data-directory/node-files.ts';
-import { closestName } from '#config/spelling.ts';
 import {
   type AuthFileRules,
   authFileRulesOf,
@@ -157,7 +157,7 @@ export const requireUser = (users: readonly UserEntry[], name: string): UserEntr
   if (user !== undefined) return user;
   const names = users.map(({ username }) => username);
   throw new CodedError('usage', `there is no user ${JSON.stringify(name)}`, {
-    hint: `Did you mean ${closestName(name, names)}? See: stockade user list`,
+    hint: `Did you mean ${closest(name, names)}? See: stockade user list`,
   });
 };
 

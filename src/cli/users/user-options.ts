@@ -1,9 +1,9 @@
 // Options and argument parsers shared by the `stockade user` commands.
 
 import { type Command, Option } from '@commander-js/extra-typings';
+import { closest } from 'fastest-levenshtein';
 import { durationIn, splitList } from '#base/command-line/parsers.ts';
 import { CodedError } from '#base/errors.ts';
-import { closestName } from '#config/spelling.ts';
 import type { UserEntry } from '#security/auth/auth-file-schema.ts';
 import { isPermission, type Permission, permissionNames } from '#security/auth/principal.ts';
 import { libsqlReadLevels } from '#security/auth/user-limits.ts';
@@ -55,7 +55,7 @@ const suggestPermission = (name: string): string => {
   if (/^(?:read(?:-?only)?|ro|select)$/i.test(name)) return 'query';
   if (/^(?:write|insert|update|delete)$/i.test(name)) return 'execute';
   if (/^(?:read-?write|rw)$/i.test(name)) return 'query,execute';
-  return closestName(name, permissionNames);
+  return closest(name, permissionNames);
 };
 
 /** @throws CodedError `usage` for an unknown permission, suggesting the closest name */

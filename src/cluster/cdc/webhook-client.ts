@@ -7,6 +7,7 @@ import { CodedError, messageOf } from '#base/errors.ts';
 import { type FileSystem, readStart, systemErrorCode } from '#base/io/file-system.ts';
 import { plainHttp } from '#base/io/plain-http.ts';
 import { readPrivateFile } from '#base/io/private-path.ts';
+import { textOf } from '#base/text/decode.ts';
 import type { WebhookSettings } from '#config/settings.ts';
 import { jobChainBytes, withBoundedContext } from '#security/tls/secure-context.ts';
 import { responseBytesMax, secretBytesMax } from './limits.ts';
@@ -16,7 +17,7 @@ const signatureKeyLengthMin = 32;
 
 const readSecret = (path: string | undefined, files: FileSystem): string | undefined => {
   if (path === undefined) return undefined;
-  const text = readPrivateFile(path, secretBytesMax, files).toString('utf8').trim();
+  const text = textOf(readPrivateFile(path, secretBytesMax, files), path).trim();
   if (text !== '' && !/[^\x21-\x7e]/.test(text)) return text;
   throw new CodedError('config_invalid', `${path} does not contain a valid key`, {
     hint: 'Use one line of printable characters without spaces.',

@@ -12,6 +12,7 @@ import {
 } from '#base/io/file-system.ts';
 import { readPrivateFile, requirePrivate } from '#base/io/private-path.ts';
 import { type FileEffects, writeFileAtomically } from '#base/io/write-file-atomically.ts';
+import { textOf } from '#base/text/decode.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import {
   bootstrapFileName,
@@ -56,11 +57,11 @@ const withFileErrors = <T>(path: string, read: () => T): T => {
 
 /** Reads a file that may be world-readable, such as a certificate. */
 export const readPublicText = (path: string, files: FileReader, bytesMax = fileBytesMax): string =>
-  withFileErrors(path, () => readStart(path, bytesMax, files, 'read-through-link').toString());
+  withFileErrors(path, () => textOf(readStart(path, bytesMax, files, 'read-through-link'), path));
 
 /** Reads a file that must be private to its owner, such as a key or the auth file. */
 export const readPrivateText = (path: string, files: FileReader): string =>
-  withFileErrors(path, () => readPrivateFile(path, fileBytesMax, files).toString('utf8'));
+  withFileErrors(path, () => textOf(readPrivateFile(path, fileBytesMax, files), path));
 
 /** Reads identity.json. Refuses a directory that other users can access. */
 export const readDirectoryIdentity = (directory: string, files: FileSystem): DirectoryIdentity => {

@@ -1,8 +1,8 @@
 // Splits a stream of SQL text into statements. Memory use follows the longest statement, not the
 // script. The split is not a security boundary: see `ScriptRunner.#executeOne`.
-import { isUtf8 } from 'node:buffer';
 import { dumpStatementBytesMax } from '#base/limits.ts';
-import { keywordOf, type Token, tokenFrom, tokensOf } from '#db/sql/tokenizer.ts';
+import { FileDecoder } from '#base/text/decode.ts';
+import { keywordOf, type Token, tokenFrom } from '#db/sql/tokenizer.ts';
 import { scriptError } from '#protocol/load-errors.ts';
 
 export interface ScriptStatement {
@@ -32,47 +32,36 @@ export const leadingKeywords = (text: string, count: number): string =>
     .join(' ');
 
 /**
- * The statements of a script in UTF-8, or in UTF-16 with a byte order mark. Chunks may be cut
- * anywhere but within that mark.
+ * The statements of a script. Chunks may be cut anywhere.
  *
  * @throws CodedError `bad_request`
  */
 export function* readScript(chunks: Iterable<Uint8Array>): Generator<ScriptStatement> {
+  const decoder = new FileDecoder(notText);
   const splitter = new Splitter();
-  for (const chunk of asUtf8(chunks)) yield* splitter.push(chunk);
+  for (const chunk of chunks) for (const text of decoder.decode(chunk)) yield* splitter.push(text);
+  for (const text of decoder.decode()) yield* splitter.push(text);
   yield* splitter.split(true);
 }
 
-/** PowerShell writes UTF-16 when a dump is redirected to a file. */
-function* asUtf8(chunks: Iterable<Uint8Array>): Generator<Buffer> {
-  let utf16: InstanceType<typeof TextDecoder> | undefined;
-  let isFirst = true;
-  for (const chunk of chunks) {
-    const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
-    const mark = isFirst ? bytes.toString('hex', 0, 3) : '';
-    isFirst = false;
-    if (mark.startsWith('fffe')) utf16 = new TextDecoder('utf-16le');
-    if (mark.startsWith('feff')) utf16 = new TextDecoder('utf-16be');
-    if (utf16 !== undefined) yield Buffer.from(utf16.decode(bytes, { stream: true }));
-    else yield mark === 'efbbbf' ? bytes.subarray(3) : bytes;
-  }
-}
-
-const notTextMessage =
-  'the input is neither a database file nor text in UTF-8; is it encrypted or damaged?';
+/** sqlite3 dumps text as it is stored, valid UTF-8 or not. */
+const notText = (line: number, reason: string): Error =>
+  scriptError(
+    line,
+    `it ${reason}. To keep such bytes in a dump by sqlite3, load the database file instead. If this is a database file, it is encrypted or damaged.`,
+  );
 
 class Splitter {
-  /** One character per byte: sqlite3 dumps text values as they are stored, valid UTF-8 or not. */
   #pending = '';
   #line = 1;
   /** An unfinished statement is scanned again once it has doubled, which keeps the cost linear. */
   #rescanLength = 0;
 
-  *push(chunk: Buffer): Generator<ScriptStatement> {
-    this.#pending += chunk.toString('latin1');
-    if (chunk.includes(0)) {
+  *push(text: string): Generator<ScriptStatement> {
+    this.#pending += text;
+    if (text.includes('\0')) {
       this.#consume(this.#pending.indexOf('\0'));
-      throw scriptError(this.#line, notTextMessage);
+      throw notText(this.#line, 'has a NUL character');
     }
     if (this.#pending.length < this.#rescanLength) return;
     yield* this.split(false);
@@ -90,9 +79,9 @@ class Splitter {
       if (end < 0 && !isLast) return;
       this.#consume(first.start);
       const line = this.#line;
-      const raw = this.#consume(end < 0 ? this.#pending.length : end - first.start);
+      const text = this.#consume(end < 0 ? this.#pending.length : end - first.start);
       this.#consume(1);
-      if (raw !== '') yield { text: decode(raw, line), line, terminated: end >= 0 };
+      if (text !== '') yield { text, line, terminated: end >= 0 };
     }
   }
 
@@ -131,21 +120,4 @@ const statementEnd = (text: string, first: Token): number => {
     if (end >= 0 && leadingKeywords(text.slice(start, end), 2) === 'END') break;
   }
   return end;
-};
-
-/** A string literal that is not UTF-8 becomes an expression with the same bytes. */
-const decode = (raw: string, line: number): string => {
-  if (!/[\x80-\xff]/.test(raw)) return raw;
-  const bytes = Buffer.from(raw, 'latin1');
-  if (isUtf8(bytes)) return bytes.toString();
-  let text = '';
-  let copied = 0;
-  for (const { kind, start, end } of tokensOf(raw)) {
-    if (isUtf8(bytes.subarray(start, end))) continue;
-    if (kind !== 'string') throw scriptError(line, notTextMessage);
-    const value = Buffer.from(raw.slice(start + 1, end - 1).replaceAll("''", "'"), 'latin1');
-    text += `${bytes.toString('utf8', copied, start)}(CAST(x'${value.toString('hex')}' AS TEXT))`;
-    copied = end;
-  }
-  return text + bytes.toString('utf8', copied);
 };

@@ -6,6 +6,7 @@ import { CodedError } from '#base/errors.ts';
 import type { OpenFile } from '#base/io/file-system.ts';
 import { dropFile, readChunks, withPeriodicSync } from '#base/io/large-file.ts';
 import type { FileEffects } from '#base/io/write-file-atomically.ts';
+import { previewOf } from '#base/text/decode.ts';
 import { removeBackupFile } from '#db/backup/backup-path.ts';
 import { sha256Of } from '#db/backup/compression.ts';
 import { copyDatabase } from '#db/snapshot/copy-database.ts';
@@ -57,6 +58,7 @@ const chunkBytes = 1024 * 1024;
 /** Larger strings would pile up outside the young generation. */
 const textChunkBytes = 64 * 1024;
 const seedBytes = 16;
+const peekBytes = 64;
 
 /** rqlite recognizes a database file by these bytes. */
 const databaseMagic = 'SQLite format';
@@ -112,15 +114,14 @@ export class Upload {
   /** @throws CodedError `bad_request`, `statement_refused` */
   plan({ replace, plan, valuesMax }: PlanOptions): UploadPlan {
     const bytes = this.#bytes;
-    if (this.#peek(0).startsWith(databaseMagic)) return { kind: 'replace', bytes };
-    if (this.#peek(0).startsWith('age-encryption.org/')) {
+    const start = this.#peek(0);
+    if (start.indexOf(databaseMagic) === 0) return { kind: 'replace', bytes };
+    if (start.indexOf('age-encryption.org/') === 0) {
       throw badRequest('the file is encrypted', 'Use stockade restore FILE --identity KEYFILE.');
     }
-    if (
-      this.#peek(Math.max(0, bytes - 32))
-        .trimEnd()
-        .endsWith(failedDumpEnd)
-    ) {
+    // The start has the byte order mark, which says how to read the end.
+    const ends = Buffer.concat([start, this.#peek(Math.max(0, bytes - peekBytes))]);
+    if (previewOf(ends).trimEnd().endsWith(failedDumpEnd)) {
       throw badRequest(
         'sqlite3 encountered an error while it wrote this dump',
         'Dump again, or use .recover.',
@@ -232,9 +233,9 @@ export class Upload {
     }
   }
 
-  #peek(position: number): string {
-    const bytes = Buffer.alloc(32);
-    return bytes.toString('latin1', 0, this.#input.read(bytes, position));
+  #peek(position: number): Buffer {
+    const bytes = Buffer.alloc(peekBytes);
+    return bytes.subarray(0, this.#input.read(bytes, position));
   }
 
   #statements(): Iterable<ScriptStatement> {

@@ -8,6 +8,7 @@ import type { NodeEffects } from '#base/io/effects.ts';
 import { readPrivateFile } from '#base/io/private-path.ts';
 import { parseJsonFile } from '#base/json/schema.ts';
 import type { Logger } from '#base/telemetry/logger.ts';
+import { textOf } from '#base/text/decode.ts';
 import { readConfigurations } from '#config/data-directory/configuration-file.ts';
 import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
 import { peersFilePath } from '#config/data-directory/node-files.ts';
@@ -23,11 +24,15 @@ const invalidFileError = (path: string, reason: string): CodedError =>
   });
 
 const peersFile = Type.Array(
-  Type.Object({
-    id: Type.String({ minLength: 1 }),
-    address: Type.String({ pattern: '^([^\\s:]+|\\[[^\\s\\]]+\\]):\\d+$', title: 'host:port' }),
-    non_voter: Type.Boolean({ default: false }),
-  }),
+  Type.Object(
+    {
+      id: Type.String({ minLength: 1 }),
+      address: Type.String({ pattern: '^([^\\s:]+|\\[[^\\s\\]]+\\]):\\d+$', title: 'host:port' }),
+      non_voter: Type.Boolean({ default: false }),
+    },
+    // A misspelt `non_voter` would make a voter.
+    { additionalProperties: false },
+  ),
   { minItems: 1 },
 );
 
@@ -58,7 +63,7 @@ export const applyPeersFile = async (
   log: Logger,
 ): Promise<void> => {
   const path = peersFilePath(directory);
-  const survivors = parsePeersFile(path, readPrivateFile(path, fileBytesMax, files).toString());
+  const survivors = parsePeersFile(path, textOf(readPrivateFile(path, fileBytesMax, files), path));
   const stoppedLog = await openStoppedLog(logDirectory(directory));
   try {
     const { recovered } = stoppedLog.log;

@@ -29,7 +29,7 @@ test('a matching file gets its defaults', () => {
 test('a mismatch is explained without its value', () => {
   for (const [text, message] of [
     ['"secret"', 'line 1: the document must be an object'],
-    ['{"name": secret}', 'line 1: a value is missing'],
+    ['{"name": secret}', 'line 1: a value is missing, or text is not in double quotes'],
     ['\n{}', 'line 2: "name" is missing'],
     ['{"name": "secret"}', 'line 1: "name" must be a string of at most 3 characters'],
     ['{"name": "a",\n"port": "secret"}', 'line 2: "port" must be an integer from 1 to 9'],

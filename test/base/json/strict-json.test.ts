@@ -46,6 +46,11 @@ test('a duplicate key is reported with its line, even if it is escaped', () => {
   assert.equal(faultOf('[{"a":{"b":1}},{"a":{"b":2}}]'), '');
 });
 
+test('a comment is named as such', () => {
+  for (const comment of ['// one', '/* one */', '# one', '/* one'])
+    assert.equal(faultOf(`[\n${comment}\n1]`), '2: JSON has no comments; remove this one');
+});
+
 test('BIG-02 the nesting limit prevents a stack overflow', () => {
   assert.equal(faultOf('['.repeat(100_000), 64), '1: nested deeper than 64');
   assert.equal(faultOf('[[]]', 1), '1: nested deeper than 1');

@@ -32,14 +32,14 @@ test('Windows-1252 is refused with its line and the conversion, after the text b
   for (const size of [1, 2, 7, 1000]) {
     const { decoded, fault = '' } = decodeInChunks(bytes, size);
     assert.equal(decoded, `${text}\ncaf`);
-    assert.match(fault, /^4: it is not valid UTF-8.*iconv -f WINDOWS-1252 -t UTF-8/);
+    assert.match(fault, /^4: is not valid UTF-8.*iconv -f WINDOWS-1252 -t UTF-8/);
   }
 });
 
 test('a file that ends inside a character, and UTF-16 without its mark, are refused', () => {
   for (const encode of Object.values(encodings)) {
     const cut = encode('a\n€').subarray(0, -1);
-    assert.throws(() => textOf(cut, 'f'), { code: 'bad_request', message: /^f: line 2: / });
+    assert.throws(() => textOf(cut, 'f'), { code: 'bad_request', message: /^f: line 2 / });
   }
   assert.throws(() => textOf(Buffer.from('a,b\n', 'utf16le'), 'f'), /iconv -f UTF-16LE/);
 });

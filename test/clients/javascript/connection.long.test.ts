@@ -380,6 +380,13 @@ test('a connection is used again, but not after a pause in which no timer ran', 
   assert.ok(first !== (await socketOfRead()));
 });
 
+test('results and errors arrive in an application on Hono, which replaces Response', async () => {
+  const script = new URL('./hono-main.ts', import.meta.url).pathname;
+  const args = [script, JSON.stringify(options), insert('hono'), 'SELECT * FROM missing'];
+  const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: timeoutMs });
+  assert.deepEqual(JSON.parse(stdout), [await stored('hono'), 'SQLITE_ERROR']);
+});
+
 test('after its last call, nothing of the client keeps Node.js running', async () => {
   const script = new URL('./script-main.ts', import.meta.url).pathname;
   const args = [script, JSON.stringify(options), insert('exit')];

@@ -13,6 +13,7 @@ import { planScript } from '#db/load/plan-script.ts';
 import { readScript } from '#db/load/read-script.ts';
 import { type Engine, noBindings, openEngine, type SqlValue } from '#db/sqlite/connection.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
+import { encodings } from '#test/support/encodings.ts';
 import { buildFromScript, fileOf } from './support.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'stockade-dump-'));
@@ -205,14 +206,12 @@ test('a UTF-16 database file becomes a UTF-8 one with the same content', (t) => 
   }
 });
 
-test('a dump may have a byte order mark, be UTF-16, or hold text that is not UTF-8', () => {
-  assertMatchesSample(buildDatabase(`\ufeff${referenceDump}`));
-  assertMatchesSample(buildDatabase(Buffer.from(`\ufeff${referenceDump}`, 'utf16le'), 33));
-  const path = buildDatabase(
-    Buffer.from("CREATE TABLE t(a); INSERT INTO t VALUES('ü''x')", 'latin1'),
-  );
-  const rows = withEngine(path, (engine) => rowsOf(engine, 'SELECT hex(a), typeof(a) FROM t'));
-  assert.deepEqual(rows, [['FC2778', 'text']]);
+test('a dump gives the same in UTF-8 and UTF-16, and is refused in Windows-1252', () => {
+  for (const encode of Object.values(encodings))
+    assertMatchesSample(buildDatabase(encode(referenceDump), 33));
+  const latin = Buffer.from("CREATE TABLE t(a);\nINSERT INTO t VALUES('\n\xe9 \x80')", 'latin1');
+  const advice = /iconv -f WINDOWS-1252 .* load the database file/;
+  assert.throws(() => buildDatabase(latin), refusal(3, advice));
 });
 
 const requestOf = (text: string) => planScript(readScript([Buffer.from(text)])).request;

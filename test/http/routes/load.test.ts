@@ -103,10 +103,7 @@ test('LOAD-05 a refused load gives a reason, changes nothing and leaves no files
     ],
     [intact.subarray(0, 5000), /truncated/],
     [Buffer.from('SQLite format 2, which nobody reads'), /not a database/],
-    [
-      Buffer.concat([Buffer.from([0xff, 0xfe, 0x13]), intact.subarray(3)]),
-      /neither a database file nor text/,
-    ],
+    [Buffer.concat([Buffer.from([0xff, 0xfe, 0x13]), intact.subarray(3)]), /encrypted or damaged/],
     [gzipSync(intact).subarray(0, -4), /gzip data is truncated/],
     ['BEGIN; CREATE TABLE t(a);\nROLLBACK; -- due to errors\n', /sqlite3 encountered an error/],
   ] as const) {

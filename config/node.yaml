@@ -43,8 +43,6 @@ cluster:
   bootstrapExpect: 3
 
 # db:
-#   Replicated: a node that differs from its cluster does not start.
-#   foreignKeys: false
 #   statementDeadlineMs: 30000
 #   maxRows: 1000000
 #   maxBytes: 268435456

@@ -14,8 +14,8 @@ export interface NodeConfigValues {
   readonly httpAdvertise?: string;
   readonly peerAdvertise?: string;
   readonly authFile: string;
-  /** Must be the same on all nodes. Off by default. */
-  readonly foreignKeys?: boolean;
+  /** Only if the operator has chosen it. */
+  readonly foreignKeys?: boolean | undefined;
   /** The authority directory, on the node that renews the certificates. */
   readonly authority?: string | undefined;
 }
@@ -41,7 +41,7 @@ ${advertiseLine(values.peerAdvertise)}  certificate: certs/peer.crt
   ca: certs/peer-ca.crt
 auth:
   file: ${values.authFile}
-${values.authority === undefined ? '' : `ca:\n  directory: ${values.authority}\n`}${values.foreignKeys === true ? 'db:\n  foreignKeys: true\n' : ''}`;
+${values.authority === undefined ? '' : `ca:\n  directory: ${values.authority}\n`}${values.foreignKeys === undefined ? '' : `db:\n  foreignKeys: ${values.foreignKeys}\n`}`;
 
 export const adminName = userNameFrom('admin');
 

@@ -180,6 +180,8 @@ const environmentValues = (environment: Environment): [string, string][] => {
 export const formatAddress = ({ host, port }: Address): string =>
   host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 
-/** Reads `db.foreignKeys` from an encoded cluster record. A joining node must match it. */
-export const readForeignKeysSetting = (clusterRecord: Uint8Array): boolean =>
-  settingsIn(clusterRecord)?.foreignKeys ?? false;
+/** Whether an encoded cluster record says that the operator has asked for foreign keys. */
+export const asksForForeignKeys = (clusterRecord: Uint8Array): boolean => {
+  const settings = settingsIn(clusterRecord);
+  return settings?.foreignKeys === true && !settings.areKeysUnasked;
+};

@@ -232,8 +232,8 @@ export const sections = {
       'Leave the cluster permanently on shutdown. Intended for ephemeral machines.',
     ),
     replicaWrites: flag(
-      true,
-      'Accept writes that read replicas forward. Set it to false on every voter to make the key of a replica read-only.',
+      false,
+      "Accept writes that read replicas forward, which lets a replica's key write as any user. Unless it is set, the value with which the cluster was created holds.",
     ),
     reap: {
       voter: duration(
@@ -310,8 +310,8 @@ export const sections = {
   },
   db: {
     foreignKeys: flag(
-      false,
-      'Enforce foreign keys. Chosen when a cluster is created; the same on all its nodes.',
+      true,
+      'Enforce foreign keys. Chosen when a cluster is created; a node without this setting follows its cluster.',
     ),
     extensions: extensionList(
       'SQLite extensions to load, each with path, sha256, functions, modules and deterministic. They are trusted code.',

@@ -76,8 +76,6 @@ export interface ApiServerOptions extends AppOptions {
   readonly rqliteHabits?: boolean;
   /** `compat.doubleQuotedStrings`: double-quoted text is redacted from logged statements too. */
   readonly doubleQuotedStrings: boolean;
-  /** `db.foreignKeys`; off unless given. */
-  readonly foreignKeys?: boolean;
   readonly onSlow: (slow: SlowRequest) => void;
   readonly onQueueFailure: (failure: QueueFailure & RequestOrigin) => void;
   readonly onHandshakeFailed?: (
@@ -272,7 +270,6 @@ const createServices = (
     version: options.version,
     awaitsCluster: options.awaitsCluster,
     advertisedAddress: options.advertisedAddress,
-    foreignKeys: options.foreignKeys ?? false,
     rqliteHabits: options.rqliteHabits ?? false,
     allowOrigins: new Set(options.allowOrigins),
     certificateExpiries: options.certificateExpiries,

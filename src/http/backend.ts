@@ -161,6 +161,8 @@ export interface NodeView {
   readonly generation: number;
   /** See `historyOf`. Empty while the node has no log. */
   readonly history: string;
+  /** Whether the cluster enforces foreign keys. `unasked`: it does, but only by default. */
+  readonly foreignKeys: boolean | 'unasked';
 }
 
 /** The leader's name, URL and peer address. */

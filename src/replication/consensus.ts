@@ -11,7 +11,12 @@ import { openConfigurationFile } from '#config/data-directory/configuration-file
 import { termFloorAt } from '#config/data-directory/epoch.ts';
 import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
 import { hasSegments, recordLogExists, requireLog } from '#config/data-directory/lost-log.ts';
-import { withSettings } from '#db/storage/cluster-settings.ts';
+import { chosenSettings } from '#config/recorded-settings.ts';
+import {
+  type ClusterSettings,
+  settingsOfNewCluster,
+  withSettings,
+} from '#db/storage/cluster-settings.ts';
 import type { OpenWriter } from '#db/workers/writer/writer-main.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { configurationCodec, membershipFrom } from '#protocol/configuration-codec.ts';
@@ -111,18 +116,20 @@ export const hasEmptyLog = async (owner: LogOwner): Promise<boolean> => {
  * Creates a cluster whose entry 1 is a snapshot. The log must be empty, and the snapshot's
  * generation durable. Read identity.json again before {@link openConsensus} installs it.
  *
+ * @param inherited the settings that the snapshot's backup records
  * @throws CodedError `disk_full`; as {@link openConsensus}
  */
 export const commitFirstSnapshot = async (
   owner: LogOwner,
   initial: InitialRecord,
+  inherited: ClusterSettings | undefined,
 ): Promise<void> => {
   const { config, identity, effects } = owner;
   const logEvents = new EventEmitter<LogEvents>();
   await using cleanUp = new AsyncDisposableStack();
   const log = cleanUp.adopt(await openLog(owner, logEvents), (opened) => opened.close());
   recordLogExists(config.node.data, identity, effects);
-  const first = firstEntry(initial, config);
+  const first = firstEntry(initial, config, inherited);
   if (!openConfigurationFile(config.node.data, identity, effects).write(withFirstSnapshot(first))) {
     throw new CodedError('disk_full', `${config.node.data} has no space for the first entry`, {
       hint: 'Free some space, and start this node again.',
@@ -213,7 +220,11 @@ const mayBeBehind = ({ membership, configurationEntries }: RaftStart): boolean =
  * The first entry of a new cluster: its members and settings, in the term of its creation. In the
  * current data format, no node takes members or users from a database that came from a backup.
  */
-const firstEntry = (initial: InitialRecord, { db }: NodeConfig): Entry => ({
+const firstEntry = (
+  initial: InitialRecord,
+  config: NodeConfig,
+  inherited?: ClusterSettings,
+): Entry => ({
   index: logIndex(1),
   term: term(1),
   kind: 'configuration',
@@ -225,9 +236,10 @@ const firstEntry = (initial: InitialRecord, { db }: NodeConfig): Entry => ({
       learnersNext: [],
       autoLeave: false,
     }),
-    context: withSettings(encodeClusterRecord({ ...noClusterRecord, ...initial, dataFormat }), {
-      foreignKeys: db.foreignKeys,
-    }),
+    context: withSettings(
+      encodeClusterRecord({ ...noClusterRecord, ...initial, dataFormat }),
+      settingsOfNewCluster(chosenSettings(config), inherited),
+    ),
   }),
 });
 

@@ -11,6 +11,7 @@ import type { ReportedFaults } from '#cluster/leadership/rank-watch.ts';
 import type { StallAlarms } from '#cluster/leadership/stall-alarms.ts';
 import { type Members, votingNames } from '#cluster/membership/members.ts';
 import type { RemovalNotices } from '#cluster/peers/removal-notice.ts';
+import type { ClusterSettings } from '#db/storage/cluster-settings.ts';
 import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { type ClusterRecord, firstStoreIdOf } from '#protocol/member.ts';
@@ -29,6 +30,7 @@ export interface NodeStateOptions {
   readonly self: NodeName;
   /** `node.avoidLeadership`. */
   readonly avoidsLeadership: boolean;
+  readonly settings: () => ClusterSettings;
   readonly raft: Raft;
   readonly driver: RaftDriver;
   readonly feed: ApplyFeed;
@@ -170,6 +172,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
     const { self, raft, feed, supervisor, members, contact, checker } = this.#options;
     const { role, term, leader } = raft.softState;
     const record = leader === undefined ? undefined : members.record(leader);
+    const { foreignKeys, areKeysUnasked } = this.#options.settings();
     const ages = contact.ages(feed.appliedIndex);
     return {
       ...ages,
@@ -191,6 +194,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
       catchingUp: this.isCatchingUp || this.#isLoading,
       generation: supervisor.installCount,
       history: this.#historyAt(members.latest.record, term),
+      foreignKeys: areKeysUnasked ? 'unasked' : foreignKeys,
     };
   }
 

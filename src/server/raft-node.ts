@@ -26,6 +26,7 @@ import { SnapshotSender } from '#cluster/snapshot/snapshot-sender.ts';
 import type { NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
 import { lastNeutralizedIndex } from '#config/data-directory/node-files.ts';
+import { followSettings } from '#config/recorded-settings.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
 import type { OpenWriter } from '#db/workers/writer/writer-main.ts';
 import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
@@ -137,6 +138,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   );
   const { members, peers, driver } = connected;
   const { transport, calls, gate } = peers;
+  const settings = followSettings(config, () => members.latest.record);
   const raftMetrics = new RaftMetrics(driver, logEvents, clock);
 
   // Writes and reads.
@@ -212,6 +214,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
 
   const profiles = new VoterProfiles({
     config,
+    settings,
     storeFile,
     authority,
     identity,
@@ -352,6 +355,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   const state = new NodeState({
     self,
     avoidsLeadership: config.node.avoidLeadership,
+    settings,
     raft,
     driver,
     feed,
@@ -428,6 +432,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   const running = opened.move();
   return {
     config,
+    settings,
     identity,
     effects,
     outsideFiles,

@@ -36,6 +36,7 @@ import {
   removeBootstrap,
 } from '#config/data-directory/node-files.ts';
 import { openPeerMaterial } from '#config/data-directory/tls-material.ts';
+import { chosenSettings } from '#config/recorded-settings.ts';
 import { acquireDataLock } from '#db/storage/data-lock.ts';
 import { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import { decodeForwardHeader, holderOf } from '#protocol/forward.ts';
@@ -240,7 +241,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   serveKill(node, apiServers);
 
   // Let them serve the requests that other nodes forward.
-  const forwarded = new ForwardedWrites(members, audit, config.cluster.replicaWrites);
+  const forwarded = new ForwardedWrites(members, audit, () => node.settings().replicaWrites);
   const flushTimer = setInterval(() => forwarded.flush(), forwardedFlushMs);
   onFailure.use(flushTimer);
   const begins = new ForwardedBegins((id) => void apiServers.kill(id));
@@ -348,7 +349,7 @@ const startRaftNode = async (
     {
       directory: config.node.data,
       cluster: identity.cluster,
-      foreignKeys: config.db.foreignKeys,
+      foreignKeys: chosenSettings(config).foreignKeys,
       changeBytes: config.cdc.enabled ? config.cdc.retentionBytes : 0,
       resultLimits: { rowsMax: config.db.maxRows, bytesMax: config.db.maxBytes },
     },

@@ -80,13 +80,13 @@ export const collectStatus = (
         last_sync_us: node.raftMetrics.lastSyncMicroseconds,
       },
       format: node.formatSwitch.status(),
-      db_conf: { fk_constraints: config.db.foreignKeys },
+      db_conf: { fk_constraints: node.settings().foreignKeys },
       engine: node.peers.engines.own,
       other_engines: Object.fromEntries(node.peers.engines.others),
       sqlite3: {
         version: /\bsqlite=(\S+)/.exec(node.peers.engines.own)?.[1] ?? '',
         ...measureDatabase(config, effects.files),
-        foreign_keys: config.db.foreignKeys,
+        foreign_keys: node.settings().foreignKeys,
       },
     },
     node: {

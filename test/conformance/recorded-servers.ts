@@ -5,8 +5,8 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { hashPassword } from '#security/auth/hash-password.ts';
-import { Cluster } from '#test/harness/cluster.ts';
-import { initAndAdmit, prepareEmptyCluster, startAdmit, startJoin } from '#test/harness/join.ts';
+import { Cluster, keysOff } from '#test/harness/cluster.ts';
+import { prepareEmptyCluster, runFirst, startAdmit, startJoin } from '#test/harness/join.ts';
 import type { HttpResponse, RequestOptions } from '#test/harness/request.ts';
 import { eventually } from '#test/harness/wait.ts';
 
@@ -67,7 +67,9 @@ const startCluster = async (
   users: readonly RecordedUser[] | undefined,
 ): Promise<RecordedServer> => {
   // The recordings depend on which node is the leader.
-  const cluster = nodes === 3 ? await Cluster.startSteady() : await Cluster.start(nodes);
+  const cluster = await (nodes === 3
+    ? Cluster.startSteady([], keysOff)
+    : Cluster.startWith(keysOff, [], nodes));
   if (users !== undefined) await addUsers(cluster, users);
   const send: Send = (at, path, options) => cluster.request(at, path, options);
   await transferLeadership(send, 0);
@@ -120,7 +122,7 @@ const addUsers = async (cluster: Cluster, users: readonly RecordedUser[]): Promi
 const startWithReplica = async (): Promise<RecordedServer> => {
   // The recordings were made on connections that stay open.
   const cluster = await prepareEmptyCluster({ keepsAlive: true });
-  await initAndAdmit(cluster, ['spare']);
+  await runFirst(cluster, '--cluster.replicaWrites=true');
   const { tokens } = await startAdmit(cluster, 0, ['n2'], ['--read-replica']);
   await startJoin(cluster.node(1), tokens[0] ?? '').waitForOutput(/^n2 is a member/m);
   const send: Send = (at, path, options) => cluster.request(at, path, options);

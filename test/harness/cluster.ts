@@ -20,6 +20,9 @@ import { eventually } from './wait.ts';
  */
 export const steadyElectionMs = 4000;
 
+/** The default up to 1.7. A node of such a release starts only if its value is the cluster's. */
+export const keysOff = 'db.foreignKeys: false\n';
+
 /** The leader and its term. */
 export interface Leadership {
   /** The leader's node index, from 0. */
@@ -107,8 +110,8 @@ export class Cluster {
   }
 
   /** Three nodes with `steadyElectionMs`. */
-  static startSteady(options: readonly string[] = []): Promise<Cluster> {
-    return Cluster.startWith(`raft:\n  electionMs: ${steadyElectionMs}\n`, options);
+  static startSteady(options: readonly string[] = [], settings = ''): Promise<Cluster> {
+    return Cluster.startWith(`${settings}raft:\n  electionMs: ${steadyElectionMs}\n`, options);
   }
 
   /** Starts three nodes after `edit` has changed the text of each one's configuration. */

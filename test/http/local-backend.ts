@@ -84,6 +84,7 @@ export class LocalBackend implements Backend {
   onRefusal: (() => void) | undefined;
   /** Changes the schema just before every proposal. */
   changesSchemaBeforeWrites = false;
+  readonly #foreignKeys: NodeView['foreignKeys'];
   readonly #snapshots = new Set<string>();
   #schemaChanges = 0;
   #snapshotIndex = 0;
@@ -98,6 +99,7 @@ export class LocalBackend implements Backend {
     const effects = { files: systemFiles, random: cryptoRandom, clock: systemClock };
     const { captures = false, ...others } = options;
     this.#captures = captures;
+    this.#foreignKeys = options.foreignKeys ?? false;
     const changes = captures ? { changes: captureSettings } : {};
     this.#writer = openWriter({ dataDirectory, ...effects, ...others, ...changes });
     this.#readers = new ReaderConnections({ dataDirectory, ...effects });
@@ -131,6 +133,7 @@ export class LocalBackend implements Backend {
       quarantined: false,
       generation: 0,
       history: '0123456789abcdef',
+      foreignKeys: this.#foreignKeys,
       ...this.viewOverrides,
     };
   }

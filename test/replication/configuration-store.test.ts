@@ -9,7 +9,7 @@ import type { FileSystem } from '#base/io/file-system.ts';
 import { openConfigurationFile } from '#config/data-directory/configuration-file.ts';
 import { newIdentity } from '#config/data-directory/identity-file.ts';
 import { readDirectoryIdentity, writeIdentity } from '#config/data-directory/node-files.ts';
-import { settingsIn, withSettings } from '#db/storage/cluster-settings.ts';
+import { settingsIn, settingsOfNewCluster, withSettings } from '#db/storage/cluster-settings.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { decodeConfiguration, encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { type ClusterRecord, noClusterRecord } from '#protocol/member.ts';
@@ -22,7 +22,7 @@ import { effects, temporaryDirectory } from '#test/db/support.ts';
 const membership = { ...emptyMembership, voters: [nodeId('n1')] };
 
 const contextOf = (record: Partial<ClusterRecord>): Buffer =>
-  withSettings(encodeClusterRecord({ ...noClusterRecord, ...record }), { foreignKeys: true });
+  withSettings(encodeClusterRecord({ ...noClusterRecord, ...record }), settingsOfNewCluster({}));
 
 const entryOf = (index: number, record: Partial<ClusterRecord>): Entry => ({
   index: logIndex(index),
@@ -78,7 +78,7 @@ test('USR-05 from the commit of the switch on, the writer neither gets nor suppl
   const stripped = store.dataForWriter(switchEntry.data);
   const { voters, context } = decodeConfiguration(stripped);
   assert.deepEqual([voters, recordIn(stripped).users], [[], undefined]);
-  assert.deepEqual(settingsIn(context), { foreignKeys: true });
+  assert.deepEqual(settingsIn(context), settingsOfNewCluster({}));
 
   // A leader with 1.0 drops the field that it does not know.
   commit(store, entryOf(12, { users: 'later' }));

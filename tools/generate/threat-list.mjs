@@ -132,7 +132,7 @@ export const threats = [
   t(
     'PEER-05',
     'a read replica forwards writes as any user',
-    'the leader audits the node that vouched; `cluster.replicaWrites: false` refuses them',
+    'a new cluster refuses them; with `cluster.replicaWrites`, the leader audits the node that vouched',
   ),
   t(
     'PEER-06',

@@ -17,7 +17,11 @@ import { systemEffects } from '#base/io/effects.ts';
 import { openStream } from '#base/io/file-streams.ts';
 import { cancellable, serveJob, toJobError } from '#base/ipc/job.ts';
 import { newBackupPath, removeBackupFile } from '#db/backup/backup-path.ts';
-import type { DatabaseOwner } from '#db/load/first-snapshot.ts';
+import {
+  type ChosenSettings,
+  type ClusterSettings,
+  settingsOfNewCluster,
+} from '#db/storage/cluster-settings.ts';
 import { syncFile } from '#db/storage/database-files.ts';
 import {
   type ReplayOptions,
@@ -48,8 +52,8 @@ export interface RestoreFileInfo {
   readonly index?: number;
   /** For a store; see `RestoredDatabase`. */
   readonly otherEngines?: readonly string[];
-  /** The `db.foreignKeys` of its cluster, if the backup records that. */
-  readonly foreignKeys?: boolean | undefined;
+  /** The settings of its cluster, if the backup records them. */
+  readonly settings?: ClusterSettings | undefined;
   /** The tables whose indexes did not match them, and were rebuilt. */
   readonly rebuiltTables: readonly string[];
 }
@@ -149,7 +153,7 @@ const fetchFor = async (
     await job.calls.check(job.path);
     return { name: basename(origin.path) };
   }
-  const { name, index, otherEngines, foreignKeys } = await withCatalog(
+  const { name, index, otherEngines, settings } = await withCatalog(
     { path, origin },
     signal,
     (catalog, target, options) => {
@@ -158,14 +162,15 @@ const fetchFor = async (
     },
   );
   files.rename(path, job.path);
-  return { name, index, otherEngines, foreignKeys };
+  return { name, index, otherEngines, settings };
 };
 
 interface FetchRequest {
   /** The node's data directory. */
   readonly directory: string;
   readonly origin: BackupOrigin;
-  readonly owner: DatabaseOwner;
+  /** The new cluster: the ID in its certificates, and what its operator has set. */
+  readonly owner: ChosenSettings & { readonly cluster: string };
 }
 
 /** Fetches the backup, and leaves the first snapshot of a cluster at `path`, synced. */
@@ -179,14 +184,16 @@ const prepareFile = async (
   const source = await fetchFor(converter, origin, path, signal);
   const converted = await converter.calls.convert(converter.path);
   await converter.moveResult(path);
+  // A replay has dropped the record from its file, and reports it in `source`.
+  const backup = { ...converted, ...source };
   // The backup may have taken over the process that converted it, so another checks the result.
   await using checker = confinedSqlite(signal)({ directory: `${path}.check` });
   files.rename(path, checker.path);
-  await checker.calls.makeFirstSnapshot({ path: checker.path, owner });
+  const settings = settingsOfNewCluster(owner, backup.settings);
+  await checker.calls.makeFirstSnapshot({ path: checker.path, owner: { ...owner, ...settings } });
   await checker.moveResult(path);
   syncFile(path, files);
-  // A replay has dropped the record from its file, and reports it in `source`.
-  return { ...converted, ...source, path };
+  return { ...backup, path };
 };
 
 const service = {

@@ -9,6 +9,7 @@ import type { UndoRequest } from '#backup/undo/report.ts';
 import { CodedError } from '#base/errors.ts';
 import type { NodeEffects } from '#base/io/effects.ts';
 import type { FileContent } from '#db/backup/backup-state.ts';
+import type { ClusterSettings } from '#db/storage/cluster-settings.ts';
 import type { Entry } from '#raft/types.ts';
 import { readPlannedEntries } from './planned-entries.ts';
 import { isListed, planRestore, type RestorePlan, type RestoreTarget } from './target.ts';
@@ -47,8 +48,8 @@ export interface RestoredDatabase extends FileContent {
   readonly timeMs: number;
   /** The engines with another SQLite build whose writes were replayed. Values may differ. */
   readonly otherEngines: readonly string[];
-  /** The `db.foreignKeys` of its cluster, if the backup records that. */
-  readonly foreignKeys?: boolean | undefined;
+  /** The settings of its cluster, if the backup records them. */
+  readonly settings?: ClusterSettings | undefined;
   /** With `triesLoad`: the tables whose indexes a load would rebuild, if there are any. */
   readonly rebuiltTables?: readonly string[];
 }
@@ -120,7 +121,7 @@ export const restoreDatabase = async (
     digest,
     rows,
     otherEngines: end.otherEngines,
-    foreignKeys: end.foreignKeys,
+    settings: end.settings,
     ...(rebuiltTables.length > 0 && { rebuiltTables }),
   };
 };

@@ -6,7 +6,7 @@ import type { NodeEffects } from '#base/io/effects.ts';
 import { removeAll } from '#base/io/file-system.ts';
 import { Leftovers } from '#base/io/garbage-collector.ts';
 import { positionIn } from '#db/backup/backup-state.ts';
-import { dropInternalTables, recordedForeignKeys } from '#db/load/convert-file.ts';
+import { dropInternalTables, settingsOfFile } from '#db/load/convert-file.ts';
 import { checkSchema } from '#db/snapshot/check-schema.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { applySettings, readerSettings } from '#db/storage/connection-settings.ts';
@@ -80,11 +80,11 @@ export class Replayer implements Disposable {
     // A load or a vacuum has made another file current.
     const { database } = currentDatabaseFiles(this.#dataDirectory, files);
     const { index, timeMs } = readPosition(database);
-    const foreignKeys = recordedForeignKeys(database);
+    const settings = settingsOfFile(database);
     dropInternalTables(database, true);
     files.rename(database, this.#path);
     removeAll(this.#dataDirectory, files);
-    return { index, timeMs, foreignKeys, otherEngines: [...this.#otherEngines] };
+    return { index, timeMs, settings, otherEngines: [...this.#otherEngines] };
   }
 
   [Symbol.dispose](): void {

@@ -12,6 +12,7 @@ const word = Type.String({ pattern: '^[\\x21-\\x7e]{0,128}$' });
 /** Within the range of a Date. */
 const dateMs = count({ maximum: 8.64e15 });
 const names = Type.Immutable(Type.Array(text));
+const settings = maybe(fields({ foreignKeys: flag, areKeysUnasked: flag, replicaWrites: flag }));
 
 const state = { engine: word, load: word, index: count(), term: count(), clusterTimeMs: count() };
 
@@ -29,12 +30,12 @@ export const sqliteChecks: ChildChecks<SqliteService> = {
       fields({
         index: count(),
         timeMs: dateMs,
-        foreignKeys: maybe(flag),
+        settings,
         otherEngines: Type.Array(word),
       }),
     ),
     writeUndo: shapeOf(undoReportSchema),
-    convert: shapeOf(fields({ rebuiltTables: names, foreignKeys: maybe(flag) })),
+    convert: shapeOf(fields({ rebuiltTables: names, settings })),
     makeFirstSnapshot: ignored,
     tryLoad: shapeOf(names),
   },

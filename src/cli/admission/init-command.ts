@@ -37,7 +37,8 @@ export const initCommand = withAdmissionOptions(new Command('init'))
     ),
   )
   .option('--admit <NAMES>', 'start the node and admit these nodes (comma-separated)', splitList)
-  .option('--foreign-keys', 'enforce foreign keys in this cluster; cannot be changed later')
+  .option('--foreign-keys', 'ask for foreign keys, which are on anyway: REPLACE may then cascade')
+  .option('--no-foreign-keys', 'leave foreign keys off in the shell and on /db, for good')
   .addOption(httpPortOption)
   .addOption(peerPortOption)
   .addHelpText(
@@ -64,7 +65,7 @@ export const initCommand = withAdmissionOptions(new Command('init'))
       addresses: { ...addresses, httpsHosts },
       passphrase,
       store,
-      foreignKeys: options.foreignKeys === true,
+      foreignKeys: options.foreignKeys,
     };
     const cluster = prepareFirstNode(directory.root, firstNode, effects);
     report(`${name} is prepared in ${directory.root} as the first node of cluster ${cluster}`);

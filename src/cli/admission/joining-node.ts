@@ -18,7 +18,7 @@ import {
 import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { JoinResponse } from '#cluster/join/join-messages.ts';
 import { deniesMember } from '#cluster/membership/denied-members.ts';
-import { readForeignKeysSetting } from '#config/config.ts';
+import { asksForForeignKeys } from '#config/config.ts';
 import {
   formatMemberList,
   newIdentity,
@@ -134,7 +134,7 @@ export const completeJoiningDirectory = (
         !record.denied.some((denial) => deniesMember(denial, member)),
     );
     write(join(directory.data, seedsFileName), formatMemberList(voters));
-    const foreignKeys = readForeignKeysSetting(response.clusterRecord);
+    const foreignKeys = asksForForeignKeys(response.clusterRecord) || undefined;
     const ownConfig = formatMemberConfig('stockade join', joiningNode.name, addresses, foreignKeys);
     if (!voters.some(({ name }) => name === joiningNode.name)) {
       write(directory.config, ownConfig);

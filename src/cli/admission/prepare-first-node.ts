@@ -30,7 +30,7 @@ import type { NodeAddresses } from './node-location.ts';
 export interface FirstNode {
   readonly name: NodeName;
   readonly addresses: NodeAddresses;
-  readonly foreignKeys: boolean;
+  readonly foreignKeys: boolean | undefined;
   /** Encrypts the CA keys, if given. */
   readonly passphrase: string | undefined;
   /** Without it, there are no backups. */
@@ -134,7 +134,7 @@ export const formatMemberConfig = (
   createdBy: string,
   name: NodeName,
   addresses: NodeAddresses,
-  foreignKeys: boolean,
+  foreignKeys: boolean | undefined,
   authority?: string,
 ): string => {
   const httpListen = formatAddress(addresses.httpListen);

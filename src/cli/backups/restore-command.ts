@@ -16,6 +16,7 @@ import { clientCommand, findServer } from '#cli/client/connection-options.ts';
 import { loadFile, saveFile } from '#cli/client/transfer.ts';
 import { findTarget, isUrl, namedTarget } from '#cli/target.ts';
 import { describeOtherForeignKeys } from '#db/storage/cluster-settings.ts';
+import { warnOfOrphans } from './orphans.ts';
 import { describeRestored, withReplay } from './replay-job.ts';
 import { parseResumePoint, restoreInSteps } from './restore-in-steps.ts';
 import {
@@ -115,16 +116,19 @@ export const restoreCommand = clientCommand('restore')
     const isFound = namedTarget({ data, server: named }) === undefined && server !== config;
     return withClient({ ...credentials, server: isFound ? undefined : server }, async (client) => {
       const load = (path: string) => loadFile(client, path);
-      const warnAndLoad = async (path: string, { foreignKeys }: RestoredDatabase) => {
+      const warnAndLoad = async (path: string, { settings }: RestoredDatabase) => {
+        const foreignKeys = settings?.foreignKeys;
         if (foreignKeys !== undefined && (await foreignKeysOf(client)) === !foreignKeys)
           report(`warning: ${describeOtherForeignKeys(foreignKeys)}`);
         await load(path);
+        await warnOfOrphans(client);
       };
       if (origin !== undefined) return restoreFrom(origin, warnAndLoad, 'loaded');
       invariant(file !== undefined, 'a restore has a file or an origin');
       if (options.inSteps) await restoreInSteps(client, file, options.resume);
       else if (identity === undefined) await loadFile(client, file, options.replace);
       else await withUncompressed(file, readIdentities(resolve(identity), systemFiles), load);
+      await warnOfOrphans(client);
       inform(`${file} is loaded`);
     });
   });

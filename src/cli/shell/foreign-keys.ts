@@ -1,5 +1,5 @@
-// The shell starts without foreign keys, as sqlite3 does, while libSQL clients and the console
-// enforce them. A person who expects a DELETE to cascade has to be told.
+// In a cluster with `db.foreignKeys` off, the shell starts without them, while libSQL clients and
+// the console enforce them. A person who expects a DELETE to cascade has to be told.
 
 import { CodedError } from '#base/errors.ts';
 import type { ShellConnection } from './connection.ts';

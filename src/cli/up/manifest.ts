@@ -62,8 +62,10 @@ export const readManifest = (root: string, options: UpOptions): UpManifest | und
   if (listen !== manifest.listen) refuse('--listen', `listens on ${manifest.listen}`);
   if (hosts.some((host) => !manifest.hosts.includes(parseHost(host))))
     refuse('--hosts', `was created for ${manifest.hosts.join(', ')} only`);
-  if (foreignKeys !== manifest.foreignKeys)
+  if (foreignKeys && !manifest.foreignKeys)
     refuse('--foreign-keys', 'was created without foreign keys');
+  if (!foreignKeys && manifest.foreignKeys)
+    refuse('--no-foreign-keys', 'was created with foreign keys');
   return manifest;
 };
 

@@ -43,7 +43,8 @@ export const defineUpCommand = () =>
       parseListenAddress,
     )
     .addOption(hostsOption('further names and addresses that clients use, separated by commas'))
-    .option('--foreign-keys', 'also enforce foreign keys in the shell and the HTTP API')
+    .option('--foreign-keys', 'ask for foreign keys, which are on anyway: REPLACE may then cascade')
+    .option('--no-foreign-keys', 'leave foreign keys off in the shell and on /db, for good')
     .option(
       '--memory-bytes <BYTES>',
       "memory of all nodes together (default: the container's limit, or half of the machine)",

@@ -50,7 +50,7 @@ export const prepareDirectory = (options: PrepareOptions): void => {
 };
 
 const populateDirectory = (layout: UpLayout, options: PrepareOptions): void => {
-  const { files, random, progress, foreignKeys = false } = options;
+  const { files, random, progress, foreignKeys } = options;
   const { listen } = layout;
   const httpsHosts = parseHosts([...loopbackHosts, localHostOf(listen), ...(options.hosts ?? [])]);
   const write = createTextWriter(options);
@@ -111,7 +111,7 @@ const populateDirectory = (layout: UpLayout, options: PrepareOptions): void => {
       portBase: options.portBase,
       listen,
       hosts: [...httpsHosts],
-      foreignKeys,
+      foreignKeys: foreignKeys ?? true,
     }),
   );
 };
@@ -143,7 +143,7 @@ const backupConfig = `backup:
     keepFor: 1d
 `;
 
-const formatConfig = (node: NodeLayout, foreignKeys: boolean): string =>
+const formatConfig = (node: NodeLayout, foreignKeys: boolean | undefined): string =>
   formatNodeConfig({
     createdBy: 'stockade up',
     name: node.name,

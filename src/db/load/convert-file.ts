@@ -17,7 +17,7 @@ import {
   type StoredObject,
   tablesOf,
 } from '#db/sqlite/schema-objects.ts';
-import { recordedSettings } from '#db/storage/cluster-settings.ts';
+import { type ClusterSettings, recordedSettings } from '#db/storage/cluster-settings.ts';
 import {
   applySettings,
   checkSqliteVersion,
@@ -45,8 +45,8 @@ export interface ConvertedFile {
   readonly digest: string;
   /** The tables whose indexes did not match them, and were rebuilt. */
   readonly rebuiltTables: readonly string[];
-  /** See {@link recordedForeignKeys}. */
-  readonly foreignKeys: boolean | undefined;
+  /** See {@link settingsOfFile}. */
+  readonly settings: ClusterSettings | undefined;
 }
 
 /**
@@ -62,9 +62,9 @@ export const convertFile = (
   to: string,
   files: FileSystem,
   isOwn = false,
-): Pick<ConvertedFile, 'rebuiltTables' | 'foreignKeys'> => {
+): Pick<ConvertedFile, 'rebuiltTables' | 'settings'> => {
   normalizeHeader(from, files);
-  const foreignKeys = recordedForeignKeys(from);
+  const settings = settingsOfFile(from);
   const needsStatistics = !isOwn && withFileErrors(() => hasStatistics(from));
   withFileErrors(() => convertQuotes(from));
   withFileErrors(() => convertEncoding(from, to, files));
@@ -73,7 +73,7 @@ export const convertFile = (
   checkFile(to, files, false);
   const rebuiltTables = withFileErrors(() => rebuildIndexes(to, !isOwn));
   if (needsStatistics) withFileErrors(() => withFunctions(to, false, gatherStatistics));
-  return { rebuiltTables, foreignKeys };
+  return { rebuiltTables, settings };
 };
 
 /** Drops trailing bytes, and clears WAL mode because no WAL comes with an upload. */
@@ -116,17 +116,17 @@ const hasStatistics = (path: string): boolean => {
 };
 
 /**
- * The `db.foreignKeys` of the cluster that a file is from. Only a backup in a store records it, so
- * it is undefined for any other file, and for one that cannot be read.
+ * The settings of the cluster that a file is from. Only a backup in a store records them, so they
+ * are undefined for any other file, and for one that cannot be read.
  */
-export const recordedForeignKeys = (path: string): boolean | undefined => {
+export const settingsOfFile = (path: string): ClusterSettings | undefined => {
   try {
     using engine = openEngine(path, { readonly: true });
     applySettings(engine, readerSettings);
     const isOrdinary = tablesOf(engine).some(
       ({ name, kind }) => name === '_stockade_values' && kind === 'table',
     );
-    return isOrdinary ? recordedSettings(new PositionStore(engine))?.foreignKeys : undefined;
+    return isOrdinary ? recordedSettings(new PositionStore(engine)) : undefined;
   } catch (thrown) {
     if (sqlErrorFrom(thrown) === undefined) throw thrown;
     return undefined;

@@ -3,7 +3,7 @@
 
 import type { FileSystem } from '#base/io/file-system.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
-import { type ClusterSettings, openSettings } from '#db/storage/cluster-settings.ts';
+import { type ClusterSettings, recordSettings } from '#db/storage/cluster-settings.ts';
 import { clusterKey, createMetadataTables, PositionStore } from '#db/storage/position.ts';
 import { checkFile } from './check-file.ts';
 
@@ -32,7 +32,7 @@ export const makeFirstSnapshot = (
   createMetadataTables(engine);
   const store = new PositionStore(engine);
   store.writeValue(clusterKey, cluster);
-  openSettings(store, settings);
+  recordSettings(store, settings);
   store.write({ ...store.read(), index: 1, term: 1, schemaIndex: 1, timeMs });
   engine.execute('COMMIT');
 };

@@ -39,7 +39,7 @@ export type UploadPlan =
   /** `bytes`: how much data a build has to go through. */
   | ((WritePlan | { readonly kind: 'replace' | 'extend' }) & { readonly bytes: number });
 
-export interface BuiltFile extends Omit<ConvertedFile, 'foreignKeys'> {
+export interface BuiltFile extends Omit<ConvertedFile, 'settings'> {
   /** The `db.foreignKeys` that a backup records, if this cluster has the other value. */
   readonly otherForeignKeys?: boolean;
   /** The applied index of the database that it extends; 0 if it replaces the database. */
@@ -162,7 +162,8 @@ export class Upload {
     const { dataDirectory, files, random } = this.#options;
     const script = this.#script;
     if (script === undefined) {
-      const { foreignKeys, ...file } = this.#convert(this.#inputPath, false);
+      const { settings, ...file } = this.#convert(this.#inputPath, false);
+      const foreignKeys = settings?.foreignKeys;
       const isOther =
         foreignKeys !== undefined &&
         foreignKeys !== readSchema(currentDatabaseFiles(dataDirectory, files).database).foreignKeys;
@@ -199,7 +200,7 @@ export class Upload {
     };
     const { lastInsertId, rowsAffected } = runScript(path, this.#statements(), options);
     const result = formatWriteResult(0, lastInsertId, rowsAffected, 0);
-    const { foreignKeys: _, ...file } = this.#convert(path, true);
+    const { settings: _, ...file } = this.#convert(path, true);
     return { ...file, baseIndex, result };
   }
 

@@ -90,8 +90,8 @@ interface LinkedTables {
 
 /** The foreign keys of the writer's connection. */
 export class ForeignKeys {
-  /** The cluster's setting. */
-  readonly enforcedByDefault: boolean;
+  /** The cluster's setting. An empty database learns it from its first entry. */
+  enforcedByDefault: boolean;
   readonly #engine: Engine;
   readonly #counters: ConnectionCounters;
   readonly #insertParent: EngineStatement;

@@ -75,8 +75,8 @@ export interface WriterOptions {
   /** A generation to make current first, when a snapshot is installed. */
   readonly generation?: string;
   /**
-   * The configured foreign key enforcement, which must match the cluster's. Defaults to the stored
-   * setting, or to off in a new database, as in rqlite.
+   * The configured foreign key enforcement, which must match the cluster's. Without it, the
+   * database follows its record. A new one has the keys off until an entry brings the settings.
    */
   readonly foreignKeys?: boolean | undefined;
   /** The entries come from a store, not from the cluster's log, and may be forged. */
@@ -122,7 +122,7 @@ const claimDatabase = (engine: Engine, { cluster, foreignKeys }: WriterOptions):
   createIdempotencyTables(engine);
   const store = new PositionStore(engine);
   requireCluster(store, cluster);
-  const settings = openSettings(store, foreignKeys === undefined ? undefined : { foreignKeys });
+  const settings = openSettings(store, foreignKeys);
   const epoch = store.raiseEpoch();
   engine.execute('COMMIT');
   return { store, epoch, settings };
@@ -172,6 +172,7 @@ const openGeneration = (
     store,
     functions,
     epoch,
+    foreignKeys: options.foreignKeys,
     limits,
     effects: options,
     keptWrites: options.keptWrites,

@@ -19,7 +19,7 @@ import { touchesSchema } from '#db/sql/statement-text.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
 import { MachineError, machineFault, withMachineErrors } from '#db/sqlite/machine-errors.ts';
 import type { ResultLimits } from '#db/sqlite/results.ts';
-import { requireSettings } from '#db/storage/cluster-settings.ts';
+import { adoptSettings } from '#db/storage/cluster-settings.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { makeCurrent } from '#db/storage/generations.ts';
 import {
@@ -72,6 +72,8 @@ export interface StateMachineOptions {
   readonly store: PositionStore;
   readonly functions: DeterministicFunctions;
   readonly epoch: number;
+  /** See `WriterOptions`. */
+  readonly foreignKeys?: boolean | undefined;
   readonly limits: ResultLimits;
   readonly effects: FileEffects & { readonly dataDirectory: string };
   /** Each entry is committed by itself, as change capture requires. */
@@ -570,11 +572,14 @@ export class StateMachine {
     this.#isReplaced = true;
   }
 
-  /** Checks an entry's settings. In data format 3 it has nothing else, and nothing is stored. */
+  /** Takes an entry's settings. In data format 3 it has nothing else. */
   #configure(data: Uint8Array): void {
     const { store } = this.options;
     const next = decodeConfiguration(data);
-    requireSettings(store, next.context);
+    const { keys } = this.runner;
+    const fixed = this.#open.index === 0 ? this.options.foreignKeys : keys.enforcedByDefault;
+    const settings = adoptSettings(store, next.context, fixed);
+    if (settings !== undefined) keys.enforcedByDefault = settings.foreignKeys;
     if (next.voters.length === 0) return;
     const stored = store.readValue(configurationKey);
     // An entry that leaves a joint configuration has no member details, so the stored ones stay.

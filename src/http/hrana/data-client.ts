@@ -128,16 +128,18 @@ export class DataClient {
 
   /**
    * This API server, if the user's reads do not need the leader. It then keeps the user's idle
-   * streams too, or each read would call the leader after all, to fetch its stream.
+   * streams too, or each read would call the leader after all, to fetch its stream. So does a read
+   * replica, for which the leader may refuse to keep anything.
    */
   get localHolder(): Holder | undefined {
     const { backend } = this.#request.server.services;
-    return this.#options(true).prefersThisNode === true ? backend.holder : undefined;
+    const isLocal = !backend.view.voter || this.#options(true).prefersThisNode === true;
+    return isLocal ? backend.holder : undefined;
   }
 
   /** Whether the stream follows the cluster's settings, and `db.foreignKeys` is off. */
   get startsWithoutForeignKeys(): boolean {
-    return this.#defaults === 'cluster' && !this.#request.server.services.foreignKeys;
+    return this.#defaults === 'cluster' && !this.#request.server.services.backend.view.foreignKeys;
   }
 
   /**

@@ -76,8 +76,6 @@ export interface Services {
   /** Reads a built file of the web console, such as `index.html`. */
   readonly readConsoleFile: (name: string) => Promise<string>;
   readonly version: string;
-  /** `db.foreignKeys`. */
-  readonly foreignKeys: boolean;
   /** `compat.rqlite`. */
   readonly rqliteHabits: boolean;
   /** The node waits for `cluster.bootstrapExpect`, and only reports its state. */

@@ -20,10 +20,11 @@ export const messageOf = (
   { request, options, caller, holder, startWithinMs }: RunningRequest,
   level: Level,
   timeoutMs: number,
+  kind = request.kind,
 ): ForwardRequest => {
   const { texts, statements } = sqlOf(request);
   return {
-    kind: request.kind,
+    kind,
     texts,
     statements,
     transaction: 'transaction' in request && request.transaction === true,

@@ -12,6 +12,7 @@ import { payloadBytesMax, resultIdleMs } from '#base/limits.ts';
 import type { Backend } from '#http/backend.ts';
 import type { ClientCertificateOptions } from '#http/client-certificates.ts';
 import { errorResponseFrom, renderErrorBody } from '#http/error-response.ts';
+import { splitSql } from '#http/hrana/sql-text.ts';
 import { Charge, type MemoryAccount, noMemoryError } from '#http/memory-account.ts';
 import { blobsMaxOf } from '#http/parse-request.ts';
 import { inSlices } from '#http/time-slices.ts';
@@ -26,7 +27,7 @@ import {
   newRoutedId,
 } from '#protocol/forward.ts';
 import { type ListLimits, protoPieceBytes } from '#protocol/protobuf.ts';
-import { atOnce } from '#protocol/sliced.ts';
+import { atOnce, itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
 import { statementLimitsFor } from '#protocol/statement-codec.ts';
 import type { Auth } from '#security/auth/auth.ts';
 import type { Caller } from './caller.ts';
@@ -43,6 +44,16 @@ import {
 import { messageOf, optionsOf, requestOf } from './forwarded-request.ts';
 import type { RunningRequest } from './running-requests.ts';
 
+/** Judges by the words alone, because this node's schema may be behind the leader's. */
+function* onlyReads(texts: readonly string[]): Sliced<boolean> {
+  const pace = new Pace();
+  for (const text of texts) {
+    if (pace.isDue(itemsOfText(text))) yield;
+    if ((yield* splitSql(text)).some(({ kind }) => kind !== 'read')) return false;
+  }
+  return true;
+}
+
 /**
  * Has the leader serve a request, or the holder of its read-only transaction.
  *
@@ -54,6 +65,10 @@ export const forward = async (
   level: Level,
 ): Promise<DataResult> => {
   const { request, options, caller } = running;
+  // The leader may refuse a read replica's `request`, so one that only reads is sent as a query.
+  const mayBeRefused = request.kind === 'request' && !backend.view.voter;
+  const isQuery = mayBeRefused && (await inSlices(caller.user, onlyReads(request.texts)));
+  const kind = isQuery ? 'query' : request.kind;
   const { leader } = backend.view;
   if (running.holder === undefined) {
     if (caller.isForwarded === true)
@@ -65,11 +80,11 @@ export const forward = async (
   running.enter('forwarded');
   running.forwardedTo = running.holder?.node ?? leader?.name;
   const waitMs = options.forwardedMs ?? options.timeoutMs;
-  const message = messageOf(running, level, waitMs - running.elapsedMs);
+  const message = messageOf(running, level, waitMs - running.elapsedMs, kind);
   const first = await exchange(backend, message, () => running.stoppedBy !== undefined);
   if (first.resultId === '') {
     // Rows go only to a caller who may still read them.
-    if (request.kind === 'query') running.enter('forwarded');
+    if (kind === 'query') running.enter('forwarded');
     return first;
   }
   const timeoutMs = Math.ceil(waitMs);

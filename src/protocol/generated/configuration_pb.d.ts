@@ -90,6 +90,8 @@ export declare const ArchivePositionSchema: Schema<ArchivePosition>;
 export interface ClusterSettings {
   version: number;
   foreignKeys: boolean;
+  keysUnasked: boolean;
+  readOnlyReplicas: boolean;
 }
 
 export declare const ClusterSettingsSchema: Schema<ClusterSettings>;

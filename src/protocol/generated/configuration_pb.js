@@ -256,6 +256,16 @@ const descriptor = {
          "type": "bool",
          "id": 2,
          "protoName": "foreign_keys"
+        },
+        "keysUnasked": {
+         "type": "bool",
+         "id": 3,
+         "protoName": "keys_unasked"
+        },
+        "readOnlyReplicas": {
+         "type": "bool",
+         "id": 4,
+         "protoName": "read_only_replicas"
         }
        }
       }

@@ -160,7 +160,6 @@ const openApiServer = async (
     slowMs: db.slowStatementMs,
     rqliteHabits: compat.rqlite,
     doubleQuotedStrings: compat.doubleQuotedStrings,
-    foreignKeys: db.foreignKeys,
     onSlow: (slow) => log.warn({ ...slow }, 'slow request'),
     onQueueFailure: (failure) => log.warn({ ...failure }, 'a queued write failed'),
     audit: {

@@ -19,7 +19,7 @@ const printable = (text: string): string => text.slice(0, textLengthMax).replace
 
 const replicaWriteRefusal = errorResponse(
   'permission_denied',
-  'Read replicas may forward only /db/query, because cluster.replicaWrites is off. Send this request to a voter.',
+  'Read replicas may forward only reads, because cluster.replicaWrites is off. Send this request to a voter.',
   'no',
 );
 
@@ -35,11 +35,11 @@ interface Tally {
 export class ForwardedWrites {
   readonly #members: Members;
   readonly #audit: Pick<AuditLog, 'record'>;
-  readonly #replicaWrites: boolean;
+  readonly #replicaWrites: () => boolean;
   /** By node, then by user and token, since the last flush. */
   readonly #tallies = new Map<NodeName, Map<string, Tally>>();
 
-  constructor(members: Members, audit: Pick<AuditLog, 'record'>, replicaWrites: boolean) {
+  constructor(members: Members, audit: Pick<AuditLog, 'record'>, replicaWrites: () => boolean) {
     this.#members = members;
     this.#audit = audit;
     this.#replicaWrites = replicaWrites;
@@ -49,7 +49,7 @@ export class ForwardedWrites {
   check(from: NodeName, header: ForwardHeader): CallResponse | undefined {
     const { kind } = header;
     if (isReadOnly(header) || kind === 'describe') return undefined;
-    const isAllowed = this.#replicaWrites || this.#members.otherVoters.includes(from);
+    const isAllowed = this.#replicaWrites() || this.#members.otherVoters.includes(from);
     const requestId = printable(header.requestId);
     const event: AuditEvent = {
       event: 'forwarded',

@@ -123,13 +123,16 @@ export class ApiServerBackend implements Backend {
       quarantined: false,
       generation: 0,
       history: '',
+      foreignKeys: 'unasked',
     };
   }
 
   /** Takes a new view. `machineNowMs` uses the same clock as `push.atMs`. */
   update(push: ViewPush, machineNowMs: number): void {
     // Replace the readers first, so that the waiters released below read the new database.
-    if (push.generation !== this.view.generation) this.#readers.renew();
+    // They read the cluster's settings only once, and an empty database does not have them yet.
+    const hasFirstEntry = this.view.appliedIndex === 0 && push.appliedIndex > 0;
+    if (push.generation !== this.view.generation || hasFirstEntry) this.#readers.renew();
     this.view = { ...push, name: this.view.name };
     this.#viewAtMs = this.#nowMs() - (machineNowMs - push.atMs);
     this.#gate.update(push.catchingUp, push.appliedIndex === 0);

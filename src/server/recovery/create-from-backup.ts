@@ -22,6 +22,7 @@ import { type FileReader, removeDurably } from '#base/io/file-system.ts';
 import type { Logger } from '#base/telemetry/logger.ts';
 import type { NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
+import { chosenSettings } from '#config/recorded-settings.ts';
 import { describeRebuiltIndexes } from '#db/sqlite/damage.ts';
 import { buildGeneration, snapshotGeneration } from '#db/storage/generations.ts';
 import type { OpenWriter } from '#db/workers/writer/writer-main.ts';
@@ -73,7 +74,7 @@ export const createFromBackup = async (
   const begin = config.backup.auto.rebuild ? beginRebuild : beginRestore;
   const { backup, ...record } = await begin(options);
   if (backup === undefined) return record.origin;
-  await commitFirstSnapshot({ config, identity, effects }, { members, ...record });
+  await commitFirstSnapshot({ config, identity, effects }, { members, ...record }, backup.settings);
   log.info(backup, 'the cluster was initialized from a backup');
   return undefined;
 };
@@ -111,14 +112,14 @@ const beginRestore = async (options: CreationOptions): Promise<Beginning> => {
   return { backup };
 };
 
-/** The setting cannot be changed later, so its default must not replace the backup's value. */
-const requireChosenForeignKeys = (config: NodeConfig, { foreignKeys }: RestoreFileInfo): void => {
-  if (foreignKeys !== true || 'db.foreignKeys' in config.givenTexts) return;
+/** A file's application may or may not expect foreign keys, and the choice is final. */
+const requireChosenForeignKeys = (config: NodeConfig, backup: RestoreFileInfo): void => {
+  if ((backup.settings ?? chosenSettings(config).foreignKeys) !== undefined) return;
   throw new CodedError(
     'config_invalid',
-    'the backup is from a cluster with foreign keys on, but db.foreignKeys is not set here',
+    `${backup.name} does not record whether foreign keys are enforced, and db.foreignKeys is not set`,
     {
-      hint: 'Set db.foreignKeys to true on every node, and start again. To turn foreign keys off for good, set it to false.',
+      hint: 'Set db.foreignKeys to true or false, as the application expects, and start again. It cannot be changed later.',
     },
   );
 };
@@ -139,7 +140,6 @@ const beginRebuild = async (options: CreationOptions): Promise<Beginning> => {
     const target = { ...history, before: index + 1 };
     const origin: BackupOrigin = { kind: 'store', store: store(), target };
     backup = await storeGeneration(options, origin).catch(refuseRebuild);
-    requireChosenForeignKeys(config, backup);
   }
   await job.calls.announce({ store: store(), cluster });
   return { backup, origin: { cluster, isStarting: true, ...(predecessor && { predecessor }) } };
@@ -166,7 +166,7 @@ const storeGeneration = async (
     waiting: (message) => log.warn(message),
     outdated: (reason) => log.warn(reason),
   });
-  const owner = { cluster: identity.cluster, foreignKeys: config.db.foreignKeys };
+  const owner = { cluster: identity.cluster, ...chosenSettings(config) };
   const { path, ...backup } = await job.calls.fetch({ directory, origin, owner });
   const { name, otherEngines = [], rebuiltTables } = backup;
   log.info({ name }, 'fetched and verified the backup to restore');

@@ -7,6 +7,7 @@ import { type Profile, profileTextLengthMax } from '#cluster/peers/profile-messa
 import type { NodeConfig } from '#config/config.ts';
 import { belongsToCluster } from '#config/scopes.ts';
 import { settings } from '#config/settings.ts';
+import type { ClusterSettings } from '#db/storage/cluster-settings.ts';
 
 type Compared = Profile['settings'][number];
 
@@ -23,13 +24,22 @@ const bounded = (text: string, cluster: string): string =>
     ? text
     : digestOf(text, cluster);
 
-/** The cluster's settings in the configuration. They cannot change while the node runs. */
-export const comparedConfig = ({ givenTexts }: NodeConfig, cluster: string): Compared[] =>
-  [...settings]
+/** The cluster's settings in the configuration, or else in its record. */
+export const comparedConfig = (
+  { givenTexts }: NodeConfig,
+  cluster: string,
+  { foreignKeys, replicaWrites }: ClusterSettings,
+): Compared[] => {
+  const texts: NodeConfig['givenTexts'] = {
+    'db.foreignKeys': String(foreignKeys),
+    'cluster.replicaWrites': String(replicaWrites),
+    ...givenTexts,
+  };
+  return [...settings]
     .filter(([key]) => belongsToCluster(key))
     .filter(([key]) => key in givenTexts || !machineDefaults.includes(key))
     .map(([key, { schema, convert }]) => {
-      const text = givenTexts[key] ?? String(schema.default);
+      const text = texts[key] ?? String(schema.default);
       if (key === 'cdc.endpoint' && text !== '') {
         // Any part of the URL may be secret. Each node may have its own token in the query.
         const { origin, pathname } = new URL(text);
@@ -39,6 +49,7 @@ export const comparedConfig = ({ givenTexts }: NodeConfig, cluster: string): Com
       const value = JSON.stringify(convert(text, { key, directory: '/' }) ?? null);
       return { key, value: bounded(value, cluster), text: bounded(text, cluster) };
     });
+};
 
 /**
  * What the store file says now. Nodes may reach one store through different paths and endpoints, so

@@ -10,6 +10,7 @@ import type { Alarms } from '#base/telemetry/alarms.ts';
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { KnownVoter, Profile } from '#cluster/peers/profile-message.ts';
 import type { NodeConfig } from '#config/config.ts';
+import type { ClusterSettings } from '#db/storage/cluster-settings.ts';
 import type { MemberRecord } from '#protocol/member.ts';
 import type { LeaderTask, LeaderTasks } from '#replication/leader-tasks.ts';
 import type { Transport } from '#replication/transport/transport.ts';
@@ -28,6 +29,7 @@ type Member = Pick<MemberRecord, 'name' | 'storeId' | 'readReplica'>;
 
 export interface VoterProfilesOptions {
   readonly config: NodeConfig;
+  readonly settings: () => ClusterSettings;
   readonly identity: { readonly cluster: string; readonly store: string };
   readonly members: { readonly all: readonly Member[] };
   readonly isLeader: () => boolean;
@@ -43,7 +45,6 @@ export interface VoterProfilesOptions {
 export class VoterProfiles {
   readonly #options: VoterProfilesOptions;
   readonly #task: LeaderTask;
-  readonly #configured: Profile['settings'];
   readonly #differences = new LastingDifferences();
   readonly #renewer: RenewerWatch;
   /** The last profile of each peer, by name. */
@@ -52,9 +53,8 @@ export class VoterProfiles {
   readonly #sent = new Map<string, string>();
 
   constructor(options: VoterProfilesOptions) {
-    const { config, identity, calls, tasks, effects } = options;
+    const { config, calls, tasks, effects } = options;
     this.#options = options;
-    this.#configured = comparedConfig(config, identity.cluster);
     this.#renewer = new RenewerWatch(config.node.data, effects);
     this.#task = tasks.add({
       run: () => this.#update(),
@@ -126,10 +126,13 @@ export class VoterProfiles {
   }
 
   async #ownProfile(): Promise<Profile> {
-    const { config, identity, storeFile, authority } = this.#options;
+    const { config, settings, identity, storeFile, authority } = this.#options;
     await tryRefresh(storeFile, authority);
     return {
-      settings: [...this.#configured, ...comparedStore(config, identity.cluster, storeFile)],
+      settings: [
+        ...comparedConfig(config, identity.cluster, settings()),
+        ...comparedStore(config, identity.cluster, storeFile),
+      ],
       renewal: ownRenewal(config, authority),
       appointment: this.#renewer.appointment,
     };

@@ -64,10 +64,10 @@ test('colliding ports are rejected before a token is spent', () => {
 test('the configuration that is written is read back with the same addresses', () => {
   for (const host of ['n1.lan', '192.0.2.1', '::1']) {
     const addresses = nodeAddresses(host, 4001, 4002);
-    const text = formatMemberConfig('stockade init', nodeNameFrom('n1'), addresses, false);
+    const text = formatMemberConfig('stockade init', nodeNameFrom('n1'), addresses, undefined);
     const file = { path: '/srv/n1/node.yaml', text };
     const config = parseConfig({ flags: new Map(), environment: {}, file });
-    assert.equal(config.db.foreignKeys, false);
+    assert.equal(config.givenTexts['db.foreignKeys'], undefined);
     assert.deepEqual(config.peer.listen, addresses.peerListen, host);
     assert.deepEqual(config.peer.advertise, { host, port: 4002 }, host);
     assert.deepEqual(config.http.advertise, { host, port: 4001 }, host);

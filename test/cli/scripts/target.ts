@@ -47,7 +47,8 @@ export const openTarget = async (
   const modules: Modules = Object.assign({}, ...loaded);
   const server = await modules.openTestApiServer(context as TestContext, {
     foreignKeys,
-    apiServer: { foreignKeys },
+    // Up to 1.7, the API server has an option of its own.
+    ...({ apiServer: { foreignKeys } } as object),
   });
   const { backend } = server;
   const uploadOptions = { ...systemEffects, dataDirectory: backend.directory, requestLimits };

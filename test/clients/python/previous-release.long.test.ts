@@ -6,7 +6,7 @@ import { runNodes } from '#test/clients/javascript/nodes.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
 import { programOfCommit, releaseWithoutBulkSteps } from '#test/e2e/support/old-release.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
-import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import { Cluster, keysOff, steadyElectionMs } from '#test/harness/cluster.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 import { installPython, needsPython, python, run, variablesOf } from './python.ts';
 
@@ -24,7 +24,10 @@ test('the tests of outcomes and of executemany pass with 1.6', needsRelease, asy
 test('executemany equals sqlite3 on all replicas, with either leader', needsRelease, async (t) => {
   await installPython();
   // An election would end a transaction.
-  const cluster = await Cluster.withoutNodes(3, `raft: { electionMs: ${steadyElectionMs} }\n`);
+  const cluster = await Cluster.withoutNodes(
+    3,
+    `${keysOff}raft: { electionMs: ${steadyElectionMs} }\n`,
+  );
   t.after(() => cluster.remove());
   const old = programOfCommit(releaseWithoutBulkSteps);
   await Promise.all([runNodes(cluster, [0, 1]), runNodes(cluster, [2], old)]);

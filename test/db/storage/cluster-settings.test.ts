@@ -2,8 +2,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CodedError } from '#base/errors.ts';
+import { systemFiles } from '#base/io/file-system.ts';
 import { createLogger } from '#base/telemetry/logger.ts';
-import { settingsIn, withSettings } from '#db/storage/cluster-settings.ts';
+import { settingsOfFile } from '#db/load/convert-file.ts';
+import { settingsIn, settingsOfNewCluster, withSettings } from '#db/storage/cluster-settings.ts';
+import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import type { CommittedEntry } from '#db/writer/writer.ts';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -31,7 +34,14 @@ const configuration = (index: number, context: Uint8Array): CommittedEntry => ({
   render: 0,
 });
 
-const recordWithForeignKeys = withSettings(members, { foreignKeys: true });
+const defaults = { foreignKeys: true, areKeysUnasked: true, replicaWrites: false };
+const recordWithForeignKeys = withSettings(members, defaults);
+
+/** Field 3 as 1.7 writes it: the version, and `foreign_keys` if it is set. */
+const oldRecords = {
+  off: Buffer.concat([members, Buffer.from([0x1a, 2, 0x08, 1])]),
+  on: Buffer.concat([members, Buffer.from([0x1a, 4, 0x08, 1, 0x10, 1])]),
+};
 
 const isMismatchError = (error: unknown): boolean =>
   error instanceof CodedError &&
@@ -41,15 +51,50 @@ const isMismatchError = (error: unknown): boolean =>
 const tables = ['CREATE TABLE p(id INTEGER PRIMARY KEY)', 'CREATE TABLE c(p REFERENCES p(id))'];
 
 test('settings survive a membership change', () => {
-  assert.deepEqual(settingsIn(recordWithForeignKeys), { foreignKeys: true });
-  assert.deepEqual(settingsIn(withSettings(members, { foreignKeys: false })), {
-    foreignKeys: false,
-  });
+  assert.deepEqual(settingsIn(recordWithForeignKeys), defaults);
+  const opposite = { foreignKeys: false, areKeysUnasked: false, replicaWrites: true };
+  assert.deepEqual(settingsIn(withSettings(members, opposite)), opposite);
   assert.equal(settingsIn(members), undefined);
   const record = decodeClusterRecord(recordWithForeignKeys);
   assert.deepEqual(record.members, decodeClusterRecord(members).members);
   const changed = encodeClusterRecord({ ...record, members: [] });
-  assert.deepEqual(settingsIn(changed), { foreignKeys: true });
+  assert.deepEqual(settingsIn(changed), defaults);
+});
+
+test('a new cluster takes what is set, then what its backup records, then the defaults', () => {
+  const old = { foreignKeys: false, areKeysUnasked: false, replicaWrites: true };
+  assert.deepEqual(settingsIn(oldRecords.off), old);
+  assert.deepEqual(settingsIn(oldRecords.on), { ...old, foreignKeys: true });
+  assert.deepEqual(settingsOfNewCluster({}), defaults);
+  for (const backup of [old, defaults]) {
+    assert.deepEqual(settingsOfNewCluster({}, backup), backup);
+    assert.deepEqual(
+      settingsOfNewCluster({ foreignKeys: false, replicaWrites: true }, backup),
+      old,
+    );
+    assert.deepEqual(settingsOfNewCluster({ foreignKeys: true, replicaWrites: false }, backup), {
+      ...defaults,
+      areKeysUnasked: false,
+    });
+  }
+});
+
+test('an empty database without the setting follows its first entry, and no later one', (t) => {
+  for (const record of [recordWithForeignKeys, oldRecords.on, oldRecords.off]) {
+    const directory = temporaryDirectory(t);
+    const isOn = record !== oldRecords.off;
+    // An earlier start had the wrong value.
+    writerIn(t, directory, { foreignKeys: !isOn }).close();
+    const writer = writerIn(t, directory);
+    writer.apply([configuration(1, record)]);
+    executeJson(writer, tables);
+    assert.equal(executeJson(writer, ['INSERT INTO c VALUES(9)']).includes('FOREIGN KEY'), isOn);
+    const other = configuration(4, isOn ? oldRecords.off : oldRecords.on);
+    assert.throws(() => writer.apply([other]), { code: 'config_invalid' });
+    writer.close();
+    const { database } = currentDatabaseFiles(directory, systemFiles);
+    assert.deepEqual(settingsOfFile(database), settingsIn(record));
+  }
 });
 
 test('a node applies nothing until its settings match those of the cluster', (t) => {

@@ -61,7 +61,8 @@ test('the checklist leads to three voters with backups, and a login for on call'
     const certificate = new X509Certificate(readFileSync(at(node, 'stockade/certs/https.crt')));
     assert.ok(certificate.checkHost('db.example.com'), node);
     const config = readFileSync(at(node, 'stockade/node.yaml'), 'utf8');
-    for (const setting of [/foreignKeys: true/, /backups\.json/]) assert.match(config, setting);
+    assert.match(config, /backups\.json/);
+    assert.doesNotMatch(config, /foreignKeys/);
   }
 
   await shell('n1', nextBlock());

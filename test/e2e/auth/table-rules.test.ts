@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { Cluster } from '#test/harness/cluster.ts';
+import { Cluster, keysOff } from '#test/harness/cluster.ts';
 import { stockade } from '#test/harness/command.ts';
 
 let cluster: Cluster;
 
 before(async () => {
-  cluster = await Cluster.start(1);
+  cluster = await Cluster.startWith(keysOff, [], 1);
   await cluster.execute(0, [
     'CREATE TABLE customers(id INTEGER PRIMARY KEY, country, email)',
     'CREATE TABLE orders(customer REFERENCES customers ON DELETE CASCADE)',

@@ -23,8 +23,9 @@ import { eventually } from '#test/harness/wait.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 import { type ShellScript, shellScripts } from './shell-scripts.ts';
 
-/** No time limit may end a transaction on a slow machine. */
+/** No time limit may end a transaction on a slow machine. The keys start off, as in sqlite3. */
 const settings = `db:
+  foreignKeys: false
   transactionBlockMs: 120000
   transactionIdleMs: 120000
   maxBytes: 1048576

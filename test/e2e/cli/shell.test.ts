@@ -22,7 +22,7 @@ let directory: string;
 before(async () => {
   directory = mkdtempSync(join(tmpdir(), 'stockade-shell-'));
   // A write that is to be interrupted must outlast a slow machine.
-  cluster = await Cluster.startWith('db:\n  writeTimeoutMs: 600000\n', [], 1);
+  cluster = await Cluster.startWith('db:\n  writeTimeoutMs: 600000\n  foreignKeys: false\n', [], 1);
   await cluster.execute(0, [
     'CREATE TABLE greeting(id INTEGER PRIMARY KEY, text TEXT)',
     "INSERT INTO greeting(text) VALUES('hello'),('it''s me')",

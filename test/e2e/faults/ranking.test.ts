@@ -12,7 +12,7 @@ import {
 } from '#test/e2e/support/faulty-cluster.ts';
 import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { PeerProxy } from '#test/e2e/support/peer-proxy.ts';
-import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import { Cluster, keysOff, steadyElectionMs } from '#test/harness/cluster.ts';
 import { prepareEmptyCluster, runFirst, startAdmit, startJoin } from '#test/harness/join.ts';
 import { eventually } from '#test/harness/wait.ts';
 import { fillDisk, mountSmallDisk } from '#test/support/small-disk.ts';
@@ -123,7 +123,7 @@ test('the stalled link of a read replica raises no alarm', needsFileFaults, asyn
 const needsBoth = needsFileFaults.skip ? needsFileFaults : requiresCommit(previousRelease);
 
 test('a cluster of two releases replaces a stalled leader of either', needsBoth, async (t) => {
-  const faulty = await FaultyCluster.prepare(3, 'raft:\n  electionMs: 3000\n');
+  const faulty = await FaultyCluster.prepare(3, `${keysOff}raft:\n  electionMs: 3000\n`);
   t.after(() => faulty.remove());
   const { cluster, nodes, proxy } = faulty;
   const [current, old] = [faulty.node(0).program, programOfCommit(previousRelease)];

@@ -9,7 +9,7 @@ import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { startPatientCluster } from '#test/e2e/support/token-users.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
-import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
+import { Cluster, keysOff, waitUntilReady } from '#test/harness/cluster.ts';
 import { stockade } from '#test/harness/command.ts';
 import { eventually } from '#test/harness/wait.ts';
 import { execute } from '#test/http/hrana/client.ts';
@@ -159,7 +159,7 @@ test(
   needsRelease,
   async (t) => {
     // The response depends on which release leads.
-    const cluster = await Cluster.startSteady(['--no-restart']);
+    const cluster = await Cluster.startSteady(['--no-restart'], keysOff);
     t.after(() => cluster.remove());
     await cluster.transferTo(0);
     await cluster.execute(0, [table]);

@@ -48,8 +48,28 @@ const waitForRoles = (at: number, roles: Readonly<Record<string, string>>): Prom
     return isDeepStrictEqual(found, roles);
   });
 
-test('a read replica forwards writes and serves reads locally', async () => {
-  await cluster.execute(2, ['INSERT INTO t VALUES (2)']);
+test('a read replica of a new cluster cannot write, and serves reads', async () => {
+  for (const path of ['/db/execute', '/db/request']) {
+    const { text } = await cluster.request(2, path, { body: '["SELECT 1", "DROP TABLE t"]' });
+    assert.match(text, /replicaWrites is off.*"permission_denied"/);
+  }
+  await cluster.queryReplica(2, 'SELECT 1');
+  for (const path of ['/db/query', '/db/request', '/db/request?level=linearizable&transaction']) {
+    const { text } = await cluster.request(2, path, { body: '["SELECT a FROM t"]' });
+    assert.match(text, /"values":\[\[1\]\]/, path);
+  }
+  const misspelt = await cluster.request(2, '/db/request', { body: '["SELECT b FROM t"]' });
+  assert.match(misspelt.text, /no such column: b/);
+  // A stream with stored SQL is kept between its requests.
+  const pipeline = (baton: unknown, ...requests: readonly object[]) =>
+    cluster.request(2, '/v3/pipeline', { body: JSON.stringify({ baton, requests }) });
+  const stored = await pipeline(null, { type: 'store_sql', sql_id: 1, sql: 'SELECT a FROM t' });
+  const run = (stmt: object) => ({ type: 'execute', stmt });
+  const steps = [{ sql_id: 1 }, { sql: 'BEGIN READONLY' }, { sql_id: 1 }, { sql: 'COMMIT' }];
+  const read = await pipeline((stored.json as { baton: string }).baton, ...steps.map(run));
+  assert.match(read.text, /"value":"1".*"value":"1"/);
+  assert.doesNotMatch(read.text, /error/);
+  await cluster.execute(0, ['INSERT INTO t VALUES (2)']);
   await eventually('the replica has both rows', async () =>
     /\[\[2\]\]/.test((await cluster.tryQuery(2, 'SELECT count(*) FROM t', 'auto')).text),
   );

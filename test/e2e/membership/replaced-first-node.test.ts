@@ -34,10 +34,10 @@ test('removing the renewing node raises an alarm, until an early copy of the CA 
   chmodSync(copy, 0o700);
   const { tokens } = await startAdmit(cluster, 0, ['n2', 'n3']);
   const second = await runVoter(cluster, 1, tokens[0] ?? '');
-  await runVoter(cluster, 2, tokens[1] ?? '', '--cluster.replicaWrites', 'false');
+  await runVoter(cluster, 2, tokens[1] ?? '', '--cluster.replicaWrites', 'true');
   await checkShows(
     /^ok +fault tolerance +survives 1 failure: 3 of 3 /m,
-    /^WEAK +settings of the voters +cluster.replicaWrites is true on n1 and n2, but false on n3$/m,
+    /^WEAK +settings of the voters +cluster.replicaWrites is false on n1 and n2, but true on n3$/m,
     /^ok +certificate renewal +by n1$/m,
     /^ok +hosts of the voters +all HTTPS certificates name db.example.com$/m,
     /^ok +alarms /m,

@@ -164,11 +164,11 @@ test('CONSISTENCY: an externally modified replica is detected, quarantined and r
       assert.deepEqual(contents[2], contents[0]);
 
       await stop();
-      const refused = new RunningCommand(['run', '--config', config, '--db.foreignKeys', 'true']);
+      const refused = new RunningCommand(['run', '--config', config, '--db.foreignKeys', 'false']);
       stop = async () => void (await refused.stop());
       t.after(stop);
       assert.ok(((await refused.waitForExit()) ?? 0) > 0, refused.stderr);
-      assert.match(refused.stderr, /Set db\.foreignKeys to false/);
+      assert.match(refused.stderr, /Set db\.foreignKeys to true/);
     },
   );
 

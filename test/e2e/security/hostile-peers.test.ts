@@ -177,6 +177,8 @@ test('PEER-02 a certificate that was never admitted cannot stop a node', async (
 });
 
 test('PEER-05 forwarded writes are audited with their node, and refused if replicas are read-only', async () => {
+  await leader.stop();
+  await startLeader('--cluster.replicaWrites', 'true');
   for (const value of [1, 2, 3]) {
     assert.match(
       (await cluster.tryExecute(1, [`INSERT INTO t VALUES (${value})`])).text,
@@ -192,7 +194,7 @@ test('PEER-05 forwarded writes are audited with their node, and refused if repli
     );
   const counts = events.map((line) => Number(/"repeated":(\d+)/.exec(line)?.[1] ?? 1));
   assert.ok(counts.reduce((sum, count) => sum + count, 0) >= 3, events.join('\n'));
-  await startLeader('--cluster.replicaWrites', 'false');
+  await startLeader();
   assert.match(
     (await cluster.tryExecute(1, ['DELETE FROM t'])).text,
     /replicaWrites is off.*"permission_denied"/,

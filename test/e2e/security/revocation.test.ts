@@ -22,7 +22,7 @@ import { signerFrom } from '#security/auth/jwt/signer.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
 import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { killAndWait, startNode } from '#test/e2e/support/run-node.ts';
-import { Cluster, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
+import { Cluster, keysOff, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
 import { RunningCommand, stockade } from '#test/harness/command.ts';
 import { type RequestOptions, sendRequest } from '#test/harness/request.ts';
 import { retryUntilReady } from '#test/harness/retry.ts';
@@ -48,7 +48,7 @@ db: { transactionIdleMs: 120000, transactionTotalMs: 120000, transactionBlockMs:
 http.certificateUser: cn
 cdc.enabled: true
 `;
-const cluster = await Cluster.withoutNodes(3, settings);
+const cluster = await Cluster.withoutNodes(3, keysOff + settings);
 const company = opensslPki(dirname(cluster.directory));
 const authority = AuthorityDirectory.open(cluster.file.authority);
 const ca = readFileSync(cluster.file.ca);

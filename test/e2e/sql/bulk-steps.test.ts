@@ -9,7 +9,7 @@ import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
 import { programOfCommit, releaseWithoutBulkSteps } from '#test/e2e/support/old-release.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
-import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
+import { Cluster, keysOff, waitUntilReady } from '#test/harness/cluster.ts';
 import { execute, type StreamResult } from '#test/http/hrana/client.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 import { fc } from '#test/support/seeded-fast-check.ts';
@@ -166,7 +166,7 @@ test(
     t.after(() => expected.close());
     expected.exec(schema.join(';'));
     // An election would end a transaction.
-    const cluster = await Cluster.startSteady(['--no-restart']);
+    const cluster = await Cluster.startSteady(['--no-restart'], keysOff);
     t.after(() => cluster.remove());
     await cluster.transferTo(0);
     await cluster.execute(0, schema);

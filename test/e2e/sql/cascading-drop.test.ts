@@ -11,7 +11,7 @@ import {
 } from '#test/e2e/support/old-release.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
-import { Cluster, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
+import { Cluster, keysOff, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
 
 process.umask(0o077);
 
@@ -56,7 +56,10 @@ test(
   'beside 1.6, the leader decides whether ON UPDATE actions run',
   requiresCommit(releaseWithoutBulkSteps),
   async (t) => {
-    const cluster = await Cluster.withoutNodes(2, `raft: { electionMs: ${steadyElectionMs} }\n`);
+    const cluster = await Cluster.withoutNodes(
+      2,
+      `${keysOff}raft: { electionMs: ${steadyElectionMs} }\n`,
+    );
     t.after(() => cluster.remove());
     cluster.node(0).start();
     cluster.node(1).startWith({ program: programOfCommit(releaseWithoutBulkSteps) });

@@ -13,7 +13,7 @@ import { temporaryDirectory } from '#test/db/support.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
 import { programOfCommit, releaseWithoutBulkSteps } from '#test/e2e/support/old-release.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
-import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
+import { Cluster, keysOff, steadyElectionMs } from '#test/harness/cluster.ts';
 import { eventually } from '#test/harness/wait.ts';
 import { type Post, sendAttempt } from '#test/http/hrana/repeatable-client.ts';
 import { clients, installWithPrisma } from '#test/orms/install.ts';
@@ -106,7 +106,7 @@ test(
   'a purge names a member that runs 1.6, and no leader applies a repeat',
   requiresCommit(releaseWithoutBulkSteps),
   async (t) => {
-    const cluster = await prepare(t);
+    const cluster = await prepare(t, keysOff);
     const old = programOfCommit(releaseWithoutBulkSteps);
     await Promise.all([runNodes(cluster, [0, 1]), runNodes(cluster, [2], old)]);
     await cluster.transferTo(0);

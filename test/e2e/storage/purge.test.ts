@@ -14,7 +14,7 @@ import { Purge } from '#server/purge/purge.ts';
 import { openSink } from '#test/cluster/cdc/sink.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
 import { contentHashes } from '#test/e2e/support/writes.ts';
-import { Cluster } from '#test/harness/cluster.ts';
+import { Cluster, keysOff } from '#test/harness/cluster.ts';
 import { stockade } from '#test/harness/command.ts';
 import { readFileIfExists } from '#test/harness/files.ts';
 import { prepareEmptyCluster, runThree } from '#test/harness/join.ts';
@@ -240,7 +240,7 @@ test('a full-text index whose deleted terms survive optimize is rebuilt, or name
 });
 
 test('stale indexes and orphans are named, and the guide erases rows that cascade', async (t) => {
-  const cluster = await Cluster.start(1);
+  const cluster = await Cluster.startWith(keysOff, [], 1);
   t.after(() => cluster.stop());
   const run = async (args: readonly string[]): Promise<string> => {
     const { code, stdout, stderr } = await stockade([...args, '--data', cluster.directory]);

@@ -30,6 +30,7 @@ const push = {
   dataAgeMs: 7,
   inheritedIndex: 0,
   history: '',
+  foreignKeys: true,
   ready: true,
   quarantined: false,
   catchingUp: false,

@@ -9,6 +9,7 @@ import { blockingFiles } from '#base/configured-files/file-group.ts';
 import { nodeNameFrom } from '#base/identity/names.ts';
 import { systemEffects } from '#base/io/effects.ts';
 import { PeerCalls } from '#cluster/peers/peer-calls.ts';
+import { settingsOfNewCluster } from '#db/storage/cluster-settings.ts';
 import { VoterProfiles } from '#server/voters/voter-profiles.ts';
 import { configWith } from '#test/config/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
@@ -40,6 +41,7 @@ class Voters {
       voter.profiles = new VoterProfiles({
         ...voter,
         config: configWith({ 'node.name': name, 'node.data': join(this.root, store), ...flags }),
+        settings: () => settingsOfNewCluster({ replicaWrites: true }),
         identity: { cluster: 'cluster', store },
         members: this.#members,
         isLeader: () => this.leader === name,

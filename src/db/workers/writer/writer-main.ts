@@ -39,7 +39,7 @@ export interface WriterStart {
   readonly directory: string;
   readonly cluster: string;
   /** The node's setting, which must match the cluster's. By default the stored one. */
-  readonly foreignKeys?: boolean;
+  readonly foreignKeys?: boolean | undefined;
   /** Maximum size of retained changes. 0 disables capture. */
   readonly changeBytes: number;
   /** `db.maxRows` and `db.maxBytes`; their defaults unless given. */

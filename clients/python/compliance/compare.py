@@ -17,8 +17,6 @@ from xml.etree import ElementTree
 DOCUMENTED_FAILURES = {
     "test_schema": "documented: there is no ATTACH",
     "SameNamedSchemaTableTest": "documented: there is no ATTACH",
-    "test_non_default_isolation_level": "documented: there is no READ UNCOMMITTED",
-    "test_dialect_user_setting_is_restored": "documented: there is no READ UNCOMMITTED",
 }
 
 

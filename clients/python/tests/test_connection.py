@@ -133,13 +133,88 @@ def test_functions_are_accepted_and_sql_that_calls_one_says_why_it_fails(db):
         db.set_authorizer(lambda *_: sqlite3.SQLITE_DENY)
 
 
-def test_a_name_that_the_server_has_too_is_warned_about(db):
-    for name in "LOWER", "regexp":
-        with pytest.warns(RuntimeWarning, match=f"its own function {name}") as caught:
-            db.create_function(name, -1, str)
-        assert caught[0].filename == __file__
-    with pytest.warns(RuntimeWarning, match="its own collation"):
-        db.create_collation("nocase", lambda a, b: 0)
+def test_regexp_stays_the_function_of_the_server(db):
+    with pytest.warns(RuntimeWarning, match="its own function regexp") as caught:
+        db.create_function("REGEXP", 2, str)
+    assert caught[0].filename == __file__
+    assert db.execute("SELECT 'ab' REGEXP 'b$', regexp('c', 'ab')").fetchone() == (1, 0)
+
+
+@pytest.fixture
+def overriding(db):
+    """A connection that has registered names of the server, after a schema that uses them."""
+    db.executescript("""
+        CREATE TABLE person (name COLLATE NOCASE, mail);
+        CREATE TABLE log (line);
+        CREATE TABLE letter (mail);
+        CREATE INDEX by_mail ON letter (lower(mail));
+        CREATE VIEW IF NOT EXISTS lowered AS SELECT lower(mail) AS mail FROM person;
+        CREATE TRIGGER noted AFTER DELETE ON person BEGIN
+            INSERT INTO log VALUES (lower(old.mail));
+        END""")
+    for name, count in ("LOWER", 1), ("like", 2), ("coalesce", -1), ("log", 1), ("round", 2):
+        db.create_function(name, count, str)
+    db.create_aggregate("sum", 1, object)
+    db.create_collation("NoCase", lambda a, b: 0)
+    yield db
+    db.rollback()
+    db.execute("DROP VIEW lowered")
+
+
+@pytest.mark.parametrize("in_transaction", [False, True])
+def test_sql_that_would_use_the_servers_function_for_a_registered_one_fails(
+    overriding, in_transaction
+):
+    db = overriding
+    if in_transaction:
+        db.execute("INSERT INTO log VALUES (1)")
+    for sql in [
+        "SELECT Lower /* a */ ('A')",
+        'SELECT "lower"(mail) FROM person',
+        "SELECT 'a' NOT LIKE 'b'",
+        "SELECT coalesce(mail, 1) FROM person",
+        "SELECT round(max(1, 2), 1)",
+        "SELECT sum(line) FROM log",
+        "SELECT 'a' = 'A' COLLATE [nocase]",
+        "SELECT * FROM lowered",
+        "SELECT * FROM person WHERE name = 'a'",
+        "SELECT * FROM person ORDER BY name DESC",
+        "DELETE FROM person",
+        "INSERT INTO letter VALUES ('A')",
+        "CREATE INDEX other ON log (lower(line))",
+        "CREATE TABLE copy AS SELECT * FROM lowered",
+    ]:
+        with pytest.raises(sqlite3.OperationalError, match="Python cannot run on the server"):
+            db.execute(sql)
+        assert db.in_transaction == in_transaction
+    with pytest.raises(sqlite3.OperationalError, match="function lower"):
+        db.executemany("INSERT INTO letter VALUES (:mail)", [{"mail": "A"}])
+    with pytest.raises(sqlite3.OperationalError, match="function lower"):
+        db.executescript("ALTER TABLE letter RENAME TO sent; INSERT INTO sent VALUES ('A')")
+    assert db.execute("SELECT count(*) FROM sent").fetchone() == (0,)
+
+
+def test_sql_that_only_looks_like_a_use_of_a_registered_name_runs(overriding):
+    db = overriding
+    for sql in [
+        "SELECT 'lower(1)', 'NOCASE-8', upper('a') AS lower, round(1.5) -- lower(1)",
+        "WITH log (a) AS (SELECT 1) SELECT * FROM log",
+        "CREATE INDEX by_line ON log (line)",
+        "INSERT INTO log (line) VALUES (1)",
+        "INSERT INTO person VALUES ('a', 'b')",
+        "SELECT * FROM person WHERE mail = 'b'",
+    ]:
+        db.execute(sql)
+    with pytest.raises(sqlite3.OperationalError, match="no such table: missing"):
+        db.execute("SELECT * FROM missing")
+    db.create_collation("nocase", None)
+    assert db.execute("SELECT mail FROM person WHERE name = ?", "A").fetchall() == [("b",)]
+
+
+def test_every_request_names_the_module(connect, relay):
+    connect(urls=relay.url).execute("SELECT 1")
+    agents = {(method, headers["user-agent"]) for method, headers in relay.requests}
+    assert agents == {("GET", "stockadedb-python"), ("POST", "stockadedb-python")}
 
 
 @pytest.mark.parametrize(

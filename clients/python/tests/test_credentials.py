@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import pathlib
 import shutil
 import sqlite3
 import subprocess
@@ -81,6 +82,25 @@ def test_a_token_file_is_read_again_unless_it_is_unusable(connect, login, tmp_pa
     for change in lambda: file.write_text(login["token"]), lambda: file.write_text(""), file.unlink:
         change()
         assert code_of(other) == "ok"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+def test_files_with_a_byte_order_mark_are_read_as_an_editor_shows_them(
+    connect, login, tmp_path, encoding
+):
+    def saved(name, *texts):
+        text = "".join(f"\ufeff{text}" for text in texts).replace("\n", "\r\n")
+        (tmp_path / name).write_bytes(text.encode(encoding))
+        return tmp_path / name
+
+    def pem(variable):
+        return pathlib.Path(os.environ[variable]).read_text()
+
+    ca = saved("ca", pem("OTHER_CA"), pem("DATABASE_CA"))
+    token_file = saved("token", f"{login['token']}\n")
+    assert code_of(connect(token=None, token_file=token_file, ca=ca)) == "ok"
+    cert, key = saved("cert", pem("ADMIN_CERT")), saved("key", pem("ADMIN_KEY"))
+    assert code_of(connect(token=None, cert=cert, key=key)) == "ok"
 
 
 def test_a_new_ca_file_takes_effect_also_on_an_open_connection(connect, login, tmp_path):

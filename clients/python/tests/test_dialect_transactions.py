@@ -179,21 +179,25 @@ with contextlib.closing(contextlib.ExitStack()) as stack:
     assert content_of(db) == ([("t",)], 0)
 
 
-@pytest.mark.parametrize("way", ["for_update", "option"])
+@pytest.mark.parametrize("way", ["for_update", "option", "level of engine", "level of session"])
 def test_a_protected_read_loses_no_update(db, url, way):
     client_count, round_count = (10, 50) if os.environ.get("FULL_SIZE") else (4, 5)
     db.executescript("INSERT INTO t VALUES (1, 0)")
-    engine = sa.create_engine(url, pool_size=client_count)
+    level = {"isolation_level": "SERIALIZABLE"}
+    engine = sa.create_engine(url, pool_size=client_count, **level if "engine" in way else {})
     query = sa.select(T.c.v).with_for_update() if way == "for_update" else sa.select(T.c.v)
 
     def add_one(_):
         with orm.Session(engine) as session, session.begin():
             if way == "option":
                 session.connection(execution_options={"begin_before_read": True})
+            elif way == "level of session":
+                session.connection(execution_options=level)
             session.execute(sa.update(T).values(v=session.scalar(query) + 1))
 
     with ThreadPoolExecutor(client_count) as threads:
         list(threads.map(add_one, range(client_count * round_count)))
     with engine.connect() as connection:
         assert connection.scalar(sa.select(T.c.v)) == client_count * round_count
-        assert not is_open(connection)
+        expected = ("SERIALIZABLE", True) if "engine" in way else ("READ COMMITTED", False)
+        assert (connection.get_isolation_level(), is_open(connection)) == expected

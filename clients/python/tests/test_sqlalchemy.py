@@ -126,11 +126,68 @@ def test_add_all_puts_fewer_large_rows_into_a_statement(db, url):
     assert add_all(url, item_table(), [{"v": "x" * 400_000}] * 3) == ([1, 2, 3], 2)
 
 
-def test_a_default_that_reads_the_table_sees_the_earlier_objects_of_add_all(db, url):
+COUNT = "(SELECT count(*) FROM item)"
+
+
+class Counted(sa.TypeDecorator):
+    impl, cache_ok = sa.Integer, True
+
+    def bind_expression(self, value):
+        return sa.literal_column(COUNT) + sa.type_coerce(value, sa.Integer)
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"default": sa.select(sa.func.count()).select_from(sa.table("item")).scalar_subquery()},
+        {"default": sa.text(COUNT)},
+        {"default": sa.literal_column(COUNT)},
+        {"default": sa.func.abs(sa.literal_column(COUNT))},
+        {"default": 0, "type_": Counted},
+    ],
+)
+def test_a_default_that_reads_the_table_sees_the_earlier_objects_of_add_all(db, url, options):
     db.execute("CREATE TABLE item (id INTEGER PRIMARY KEY, v, place)")
-    count = sa.select(sa.func.count()).select_from(sa.table("item")).scalar_subquery()
-    add_all(url, item_table(sa.Column("place", default=count)), [{"v": 1}] * 3)
+    add_all(url, item_table(sa.Column("place", **options)), [{"v": 1}] * 3)
     assert db.execute("SELECT place FROM item").fetchall() == [(0,), (1,), (2,)]
+
+
+def test_objects_with_a_timestamp_still_share_an_insert(db, url):
+    db.execute("CREATE TABLE item (id INTEGER PRIMARY KEY, v, at)")
+    table = item_table(sa.Column("at", sa.DateTime, default=sa.func.now()))
+    assert add_all(url, table, [{"v": 1}] * 3) == ([1, 2, 3], 1)
+
+
+def test_add_all_takes_integer_keys_as_text(db, url):
+    db.execute("CREATE TABLE item (id INTEGER PRIMARY KEY, v, state DEFAULT 'new')")
+    table = item_table(sa.Column("state", sa.Text, server_default="new"))
+    add_all(url, table, [{"id": "7", "v": 1}, {"id": "3", "v": 2}])
+    assert db.execute("SELECT * FROM item").fetchall() == [(3, 2, "new"), (7, 1, "new")]
+
+
+@pytest.mark.parametrize(
+    ("prefix", "returned", "rows"),
+    [
+        ("", "v", [{"id": None, "v": 1}, {"id": 9, "v": 2}, {"id": None, "v": 3}]),
+        ("OR IGNORE", "v", [{"id": 2, "v": 1}, {"id": 2, "v": 2}, {"id": 1, "v": 3}]),
+        ("OR IGNORE", "v", [{"v": 1}, {"v": 1}, {"v": 2}]),
+        ("OR REPLACE", "v", [{"id": 2, "v": 1}, {"id": 2, "v": 2}]),
+        ("", COUNT, [{"v": 1}, {"v": 2}, {"v": 3}]),
+    ],
+)
+def test_sorted_returning_gives_the_rows_of_sqlite(db, url, prefix, returned, rows):
+    def insert_with(url):
+        table = item_table()
+        insert = sa.insert(table).prefix_with(prefix) if prefix else sa.insert(table)
+        columns = table.c.id, sa.literal_column(returned)
+        with sa.create_engine(url).begin() as connection:
+            connection.exec_driver_sql("CREATE TABLE item (id INTEGER PRIMARY KEY, v UNIQUE)")
+            result = connection.execute(
+                insert.returning(*columns, sort_by_parameter_order=True), rows
+            )
+            return result.all(), connection.execute(sa.select(table)).all()
+
+    assert insert_with(url) == insert_with("sqlite://")
 
 
 def test_the_token_is_in_no_repr_log_or_error(login, url, caplog):

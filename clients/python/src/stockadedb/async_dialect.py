@@ -1,10 +1,12 @@
 """The dialect for `create_async_engine`. aiosqlite runs each connection in a thread of its own.
 
-A thread cannot be cancelled. When a task is, its connection leaves the pool at once, and its thread
-rolls back as soon as the statement that it is running has ended.
+When a task is cancelled, its connection leaves the pool, and its thread abandons the running call
+and rolls back; see async_worker.py.
 """
 
 import asyncio
+import threading
+import weakref
 from typing import Any
 
 from sqlalchemy import URL, pool, util
@@ -20,6 +22,8 @@ try:
 except ImportError as error:
     raise ImportError("An async engine needs aiosqlite: install stockadedb[asyncio]") from error
 
+from .async_worker import Worker
+
 #: How long a cancelled task waits for its rollback, so that a program that then exits has sent it.
 _ROLLBACK_SECONDS_MAX = 0.25
 
@@ -34,20 +38,25 @@ class _Cursor(aiosqlite.Cursor):
 
 
 class _Connection(aiosqlite.Connection):
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        def connect() -> Any:
+            connection = stockadedb.connect(*arguments, **options)
+            worker.adopt(connection)
+            return connection
+
+        super().__init__(connect, iter_chunk_size=64)
+        self._worker = worker = Worker(self._tx)
+        # Without `daemon`, the connections of the pool would keep the program from exiting.
+        self._thread = threading.Thread(target=worker.run, name="stockadedb-async", daemon=True)
+
+    async def _execute(self, fn: Any, *args: Any, **kwargs: Any) -> Any:
+        task = asyncio.current_task()
+        self._worker.task = None if task is None else weakref.ref(task)
+        return await super()._execute(fn, *args, **kwargs)  # type: ignore[no-untyped-call]
+
     @aiosqlite.context.contextmanager
     async def cursor(self) -> aiosqlite.Cursor:
-        return _Cursor(self, await self._execute(self._conn.cursor))  # type: ignore[no-untyped-call]
-
-
-def _connect(*arguments: Any, **options: Any) -> _Connection:
-    # aiosqlite logs the function that it calls, and a `partial` would show the token.
-    def connect() -> Any:
-        return stockadedb.connect(*arguments, **options)
-
-    connection = _Connection(connect, iter_chunk_size=64)
-    # Otherwise the connections of the pool would keep the program from exiting.
-    connection._thread.daemon = True
-    return connection
+        return _Cursor(self, await self._execute(self._conn.cursor))
 
 
 class _Module(adapter.AsyncAdapt_aiosqlite_dbapi):
@@ -57,7 +66,7 @@ class _Module(adapter.AsyncAdapt_aiosqlite_dbapi):
         self.sqlite_version_info = stockadedb.sqlite_version_info
 
     def connect(self, *arguments: Any, **options: Any) -> Any:
-        return super().connect(*arguments, **{"async_creator_fn": _connect, **options})
+        return super().connect(*arguments, **{"async_creator_fn": _Connection, **options})
 
 
 class _AsyncExecutionContext(_ExecutionContext, adapter.SQLiteExecutionContext_aiosqlite):
@@ -77,7 +86,7 @@ class StockadeAsyncDialect(StockadeDialect, adapter.SQLiteDialect_aiosqlite):
         return pool.AsyncAdaptedQueuePool
 
     def do_terminate(self, dbapi_connection: Any) -> None:
-        """SQLAlchemy's own would wait for the statement, which may be waiting for the writer."""
+        """SQLAlchemy's own would wait without a limit, for example for a commit."""
         stopped = dbapi_connection._connection.stop()
         if stopped is not None and in_greenlet():
             util.await_only(asyncio.wait([stopped], timeout=_ROLLBACK_SECONDS_MAX))

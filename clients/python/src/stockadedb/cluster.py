@@ -14,7 +14,7 @@ import random
 import secrets
 import ssl
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
@@ -35,6 +35,10 @@ _REPEAT_SECONDS_MAX = 30
 _LATE_SECONDS = 1
 #: A write does not begin in the last fifth of its time, or at most this long before its end.
 _LAST_START_SECONDS_MAX = 0.5
+#: While it waits, a call that can be abandoned looks this often whether it is.
+_ABANDON_SECONDS = 0.02
+#: If it takes longer to withdraw a BEGIN, the leader ends that transaction by itself.
+_WITHDRAW_SECONDS_MAX = 5
 #: Enough to read a response that has already arrived.
 _GRACE_SECONDS = 0.01
 #: A former leader forwards requests without an error, so only asking again finds its successor.
@@ -43,6 +47,10 @@ _TARGET_SECONDS_MAX = 10
 _MARK_SECONDS_MAX = 10
 #: The header Stockade-Timeout-Ms needs a finite number.
 _TIMEOUT_SECONDS_MAX = 86_400
+
+_EMPTY_TRANSACTION = (
+    b'{"baton":null,"requests":[{"type":"execute","stmt":{"sql":"BEGIN"}},{"type":"close"}]}'
+)
 
 _ENCODER = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":"))
 _DECODER = json.JSONDecoder(object_hook=decode)
@@ -57,6 +65,8 @@ class Cluster:
     def __init__(self, urls: Sequence[str], credentials: Credentials) -> None:
         if not urls:
             raise ValueError("Give the URL of each node, or of a load balancer")
+        #: Whether the caller of the running call has gone, as a cancelled task has.
+        self.is_call_unwanted: Callable[[], bool] | None = None
         self._nodes = [Node(url) for url in urls]
         self._credentials = credentials
         #: That of the last BEGIN. Only the user who has begun a transaction can continue it.
@@ -132,6 +142,10 @@ class _Failure:
     is_temporary: bool = False
 
 
+class _Abandoned(Exception):
+    """Ends the attempts at a call whose caller has gone."""
+
+
 def _failure_from(result: Reply | Loss, url: str) -> _Failure:
     if isinstance(result, Loss):
         return _Failure("UNREACHABLE", result.reason, result.was_sent, is_temporary=True)
@@ -182,11 +196,27 @@ class _Call:
         self._timeout = timeout
         self._age = Stopwatch()
         self._attempt_count = 0
+        self._last_node: Node | None = None
+        # The end of a transaction frees the writer, so it is never abandoned.
+        is_ending = purpose in ("commit", "rollback", "abort")
+        self._is_unwanted = None if is_ending else cluster.is_call_unwanted
 
     def run(self) -> Json:
+        try:
+            return self._repeat()
+        except _Abandoned:
+            if self._purpose == "begin" and self._last_node is not None:
+                self._withdraw_begin(self._last_node)
+            reason = "the call was abandoned"
+            if self._purpose == "write" and self._last_node is not None:
+                raise outcome_unknown(reason) from None
+            raise error_from("SQLITE_INTERRUPT", reason) from None
+
+    def _repeat(self) -> Json:
         pause, since_failure = 0.025, None
         last = _Failure("UNREACHABLE", "no node has answered")
         while True:
+            self._stop_if_unwanted()
             target = self._cluster.target(self._context, self._remaining)
             if self._remaining <= self._seconds_needed:
                 # A request whose response comes too late would only leave the outcome in doubt.
@@ -259,15 +289,9 @@ class _Call:
             self._headers.pop("stockade-mark", None)
             if mark := self._cluster.recent_mark():
                 self._headers["stockade-mark"] = mark
-        # With its number, a BEGIN ends the transaction of an earlier attempt.
-        self._attempt_count += 1
-        self._headers["stockade-attempt"] = str(self._attempt_count)
-        # A write that still waits for the writer at the deadline then never runs, and says so.
-        timeout_ms = int(1000 * min(self._remaining, _TIMEOUT_SECONDS_MAX))
-        self._headers["stockade-timeout-ms"] = str(max(timeout_ms, 1))
-        exchange = Exchange(node, self._context, "/v3/repeatable", self._headers, self._body)
+        exchange = self._exchange(node, self._body, self._remaining)
         try:
-            while (result := exchange.wait(min(_LATE_SECONDS, self._remaining))) is None:
+            while (result := self._wait(exchange, min(_LATE_SECONDS, self._remaining))) is None:
                 if self._remaining <= 0:
                     return exchange.abandon(f"no response in {self._timeout} s")
                 other = self._cluster.target(self._context, self._remaining, age_max=0)
@@ -282,6 +306,37 @@ class _Call:
         if isinstance(result, Reply):
             self._cluster.note_mark(result)
         return result
+
+    def _exchange(self, node: Node, body: bytes, seconds: float) -> Exchange:
+        # With its number, a BEGIN ends the transaction of an earlier attempt.
+        self._attempt_count += 1
+        self._last_node = node
+        self._headers["stockade-attempt"] = str(self._attempt_count)
+        # A write that still waits for the writer at the deadline then never runs, and says so.
+        timeout_ms = int(1000 * min(seconds, _TIMEOUT_SECONDS_MAX))
+        self._headers["stockade-timeout-ms"] = str(max(timeout_ms, 1))
+        return Exchange(node, self._context, "/v3/repeatable", self._headers, body)
+
+    def _wait(self, exchange: Exchange, seconds: float) -> Reply | Loss | None:
+        if self._is_unwanted is None:
+            return exchange.wait(seconds)
+        waited = Stopwatch()
+        while (result := exchange.wait(_ABANDON_SECONDS)) is None and waited.seconds < seconds:
+            self._stop_if_unwanted()
+        return result
+
+    def _stop_if_unwanted(self) -> None:
+        if self._is_unwanted is not None and self._is_unwanted():
+            raise _Abandoned
+
+    def _withdraw_begin(self, node: Node) -> None:
+        """Sends a last attempt that waits for nothing, and leaves no transaction open.
+
+        The earlier one may have just got the writer, and without its baton nothing else can end it.
+        """
+        exchange = self._exchange(node, _EMPTY_TRANSACTION, 0)
+        if exchange.wait(_WITHDRAW_SECONDS_MAX) is None:
+            exchange.abandon("no response")
 
     def _after_refusal(self, refusal: _Failure) -> Exception:
         # With these the cluster speaks of all attempts.

@@ -15,7 +15,7 @@ from .conversion import Converter
 from .credentials import Credentials, Path
 from .cursor import LEGACY_TRANSACTION_CONTROL, Cursor
 from .errors import RetryableError, partly_applied
-from .functions import Kind, Registrations
+from .functions import Registrations, Signature
 from .session import Session
 from .statement import Parameters, statement_from
 
@@ -62,6 +62,7 @@ class Connection:
         "_autocommit",
         "_blocks",
         "_detect_types",
+        "_is_serializable",
         "_isolation_level",
         "_lock",
         "_registrations",
@@ -111,6 +112,8 @@ class Connection:
         self.row_factory: Callable[[Any, tuple[Any, ...]], Any] | None = None
         self.text_factory: Converter = str
         self._detect_types = detect_types
+        #: For SQLAlchemy's dialect: whether its isolation level is SERIALIZABLE.
+        self._is_serializable = False
         self._registrations = Registrations(tuple(url_list))
         #: For each thread, the session's `commit_count` at the start of each open `with` block.
         self._blocks: dict[int, list[int]] = {}
@@ -216,18 +219,18 @@ class Connection:
     ) -> None:
         """Accepts the function, though SQL that calls it fails. Likewise the next three methods.
 
-        It warns if the server has a function of that name, which SQL then calls instead.
+        The exception is `regexp`: it warns, and SQL calls the server's own.
         """
-        self._register("function", name, func)
+        self._register(Signature("function", str.lower(name), narg), func)
 
     def create_aggregate(self, name: str, n_arg: int, aggregate_class: object) -> None:
-        self._register("function", name, aggregate_class)
+        self._register(Signature("function", str.lower(name), n_arg), aggregate_class)
 
     def create_window_function(self, name: str, num_params: int, aggregate_class: object) -> None:
-        self._register("function", name, aggregate_class)
+        self._register(Signature("function", str.lower(name), num_params), aggregate_class)
 
     def create_collation(self, name: str, callback: object) -> None:
-        self._register("collation", name, callback)
+        self._register(Signature("collation", str.lower(name)), callback)
 
     def set_authorizer(self, authorizer_callback: object) -> None:
         """Accepts only None. Ignoring a callback would drop a check that the program relies on."""
@@ -279,10 +282,12 @@ class Connection:
             elif self._autocommit is not True and session.in_transaction:
                 session.control(statement_from(verb))
 
-    def _register(self, kind: Kind, name: str, callback: object) -> None:
+    def _register(self, signature: Signature, callback: object) -> None:
         with self._in_use() as session:
-            if callback is not None:
-                self._registrations.add(session, kind, name)
+            if callback is None:
+                self._registrations.overrides.discard(signature)
+            else:
+                self._registrations.add(session, signature)
 
     def _refuse_callback(self, callback: object) -> None:
         self._open_session()

@@ -1,12 +1,15 @@
 """The token and the TLS context of a connection, which may change while the application runs."""
 
+import codecs
+import contextlib
 import logging
 import os
 import pathlib
 import re
 import ssl
+import tempfile
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
 from .process import Stopwatch, process_identity
@@ -15,6 +18,8 @@ Path = str | os.PathLike[str]
 
 #: Files that could not be loaded are tried again this often, even if they have not changed.
 _RELOAD_SECONDS = 10
+
+_UTF16_MARKS = codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE
 
 _logger = logging.getLogger("stockadedb")
 
@@ -130,10 +135,15 @@ def _version_of(path: str) -> tuple[int, ...] | None:
     return status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
 
 
+def _text_of(content: bytes) -> str:
+    """What an editor shows. PowerShell writes UTF-16, and each of joined files may have a mark."""
+    encoding = "utf-16" if content.startswith(_UTF16_MARKS) else "utf-8"
+    # An error of decoding would carry the secret.
+    return content.decode(encoding, errors="replace").replace("\ufeff", "")
+
+
 def _read_token(path: str) -> str:
-    # An error of decoding would carry the token.
-    with open(path, encoding="ascii", errors="replace") as file:
-        return _token_from(file.read())
+    return _token_from(_text_of(pathlib.Path(path).read_bytes()))
 
 
 def _token_from(text: object) -> str:
@@ -145,7 +155,23 @@ def _token_from(text: object) -> str:
 
 def _tls_context(ca: str | None, cert: str | None, key: str | None) -> ssl.SSLContext:
     """Verifies the certificate and the host name. With `ca`, it trusts nothing else."""
-    context = ssl.create_default_context(cafile=ca)
-    if cert is not None:
-        context.load_cert_chain(cert, key)
+    with _plain_pem(ca) as ca_file, _plain_pem(cert) as cert_file, _plain_pem(key) as key_file:
+        context = ssl.create_default_context(cafile=ca_file)
+        if cert_file is not None:
+            context.load_cert_chain(cert_file, key_file)
     return context
+
+
+@contextlib.contextmanager
+def _plain_pem(path: str | None) -> Iterator[str | None]:
+    """The file, or a private copy in UTF-8, because `ssl` takes a key only from a file."""
+    # A pipe can be read only once.
+    content = pathlib.Path(path).read_bytes() if path and os.path.isfile(path) else b""
+    # OpenSSL skips the mark of UTF-8 at the start of a file.
+    if not content.startswith(_UTF16_MARKS) and codecs.BOM_UTF8 not in content[1:]:
+        yield path
+        return
+    with tempfile.TemporaryDirectory() as directory:
+        copy = pathlib.Path(directory, "copy.pem")
+        copy.write_bytes(_text_of(content).encode())
+        yield str(copy)

@@ -74,6 +74,7 @@ class Cursor:
                 statement.bind(parameters)
                 session.control(statement)
             elif statement.verb:
+                self._connection._registrations.check(session, statement)
                 with self._implicit_transaction(session, statement):
                     [result] = session.run([(statement, statement.bind(parameters))])
                 self._describe(result["cols"])
@@ -88,6 +89,7 @@ class Cursor:
             statement = Statement(sql)
             if not statement.changes_rows and statement.verb != "WITH":
                 raise sqlite3.ProgrammingError("executemany() can only execute DML statements.")
+            self._connection._registrations.check(session, statement)
             with self._implicit_transaction(session, statement), _several_requests(session):
                 count = session.run_all((statement, statement.bind(one)) for one in parameters)
             self._rowcount = count if statement.changes_rows else -1
@@ -101,6 +103,7 @@ class Cursor:
         if "\0" in script:
             raise ValueError("embedded null character")
         statements = filter(lambda one: one.verb, map(Statement, split_script(script)))
+        registrations = self._connection._registrations
         with self._in_use() as session, _several_requests(session):
             if self.connection.autocommit == LEGACY_TRANSACTION_CONTROL:
                 session.commit()
@@ -108,6 +111,11 @@ class Cursor:
                 if are_control:
                     for statement in group:
                         session.control(statement)
+                elif registrations.overrides:
+                    # Each is checked against the schema that the earlier ones have left.
+                    for statement in group:
+                        registrations.check(session, statement)
+                        session.run_all([(statement, {"sql": statement.text})])
                 else:
                     session.run_all((one, {"sql": one.text}) for one in group)
         return self

@@ -10,15 +10,15 @@ import contextlib
 from collections.abc import Sequence
 from typing import Any
 
-from sqlalchemy import URL, ScalarSelect, TextClause, exc, pool, util
+from sqlalchemy import URL, exc, pool, util
 from sqlalchemy.dialects.sqlite.base import SQLiteCompiler, SQLiteExecutionContext
 from sqlalchemy.dialects.sqlite.pysqlite import SQLiteDialect_pysqlite
-from sqlalchemy.sql import visitors
 from sqlalchemy.sql.compiler import InsertmanyvaluesSentinelOpts
 
 import stockadedb
 
 from . import dialect_transactions as transactions
+from .inserts import may_share_insert
 from .statement import statement_from
 
 #: The options of the URL that are arguments of `connect`, and their types.
@@ -42,18 +42,19 @@ _INSERT_CHARACTERS_MAX = 1_000_000
 class _Compiler(SQLiteCompiler):
     has_for_update = False
 
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        insert = self._insertmanyvalues
+        if insert is None or not insert.sentinel_columns:
+            return
+        if not may_share_insert(self.string, insert.sentinel_columns[0].table, insert):
+            # For an upsert, SQLAlchemy sends a statement for each row, and matches no keys.
+            self._insertmanyvalues = insert._replace(includes_upsert_behaviors=True)
+
     def for_update_clause(self, select: Any, **kw: Any) -> str:
         """SQLite has no FOR UPDATE. A transaction has the same effect, as it holds the writer."""
         self.has_for_update = True
         return ""
-
-    def _get_sentinel_column_for_table(self, table: Any) -> Any:
-        """Inserts rows one by one if a default, such as `max(n) + 1`, may read the earlier ones."""
-        defaults = [column.default for column in table.columns if column.default is not None]
-        parts = (p for one in defaults if one.is_clause_element for p in visitors.iterate(one.arg))
-        if any(isinstance(part, ScalarSelect | TextClause) for part in parts):
-            return None
-        return super()._get_sentinel_column_for_table(table)
 
 
 class _ExecutionContext(SQLiteExecutionContext):
@@ -135,7 +136,19 @@ class StockadeDialect(SQLiteDialect_pysqlite):
 
     def get_isolation_level_values(self, dbapi_connection: Any) -> list[Any]:
         """No connection sees another's uncommitted rows, so there is no READ UNCOMMITTED."""
-        return ["SERIALIZABLE", "AUTOCOMMIT"]
+        return ["READ COMMITTED", "SERIALIZABLE", "AUTOCOMMIT"]
+
+    def set_isolation_level(self, dbapi_connection: Any, level: Any) -> None:
+        dbapi_connection.isolation_level = None if level == "AUTOCOMMIT" else ""
+        self._own(dbapi_connection)._is_serializable = level == "SERIALIZABLE"
+
+    def get_isolation_level(self, dbapi_connection: Any) -> Any:
+        return "SERIALIZABLE" if self._own(dbapi_connection)._is_serializable else "READ COMMITTED"
+
+    def get_default_isolation_level(self, dbapi_conn: Any) -> Any:
+        """An engine asks at its first connection, which must fail if the URL or login is wrong."""
+        self.do_ping(dbapi_conn)
+        return self.get_isolation_level(dbapi_conn)
 
     def on_connect(self) -> Any:
         """The server has the functions that SQLAlchemy adds to `sqlite3`: REGEXP and floor()."""
@@ -173,13 +186,13 @@ class StockadeDialect(SQLiteDialect_pysqlite):
             return contextlib.nullcontext(sql)
         connection = context.root_connection.connection
         own = self._own(connection)
-        begins = self._begins(context) if own._begins_implicitly else "never"
+        begins = self._begins(context, own) if own._begins_implicitly else "never"
         session, statement = own._open_session(), statement_from(sql)
         return transactions.around_statement(connection, cursor, session, statement, begins)
 
-    def _begins(self, context: Any) -> transactions.Begins:
+    def _begins(self, context: Any, own: stockadedb.Connection) -> transactions.Begins:
         is_for_update = getattr(context.compiled, "has_for_update", False)
         is_asked = context.execution_options.get("begin_before_read", self._begins_before_read)
-        if is_for_update or is_asked:
+        if is_for_update or is_asked or own._is_serializable:
             return "always" if self._begins_before_read and is_asked else "before_read"
         return "never" if self._has_legacy_transactions else "before_write"

@@ -149,6 +149,7 @@ class Exchange:
     ) -> None:
         self._node, self._context = node, context
         head = f"{'POST' if body else 'GET'} {path} HTTP/1.1\r\nhost: {node.authority}\r\n"
+        head += "user-agent: stockadedb-python\r\n"
         head += "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
         head += f"content-length: {len(body)}\r\n\r\n" if body else "\r\n"
         self._unsent = memoryview(head.encode() + body)

@@ -7,7 +7,7 @@ sent with each request, so that it survives a failover.
 import contextlib
 import re
 import sqlite3
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -110,6 +110,25 @@ class Session:
 
     def set_foreign_keys_after_transaction(self, pragma: Statement) -> None:
         self._pragmas["FOREIGN_KEYS"] = pragma.text
+
+    def abandon_calls_if(self, is_unwanted: Callable[[], bool]) -> None:
+        """Each call asks while it waits, except one that ends a transaction."""
+        self._cluster.is_call_unwanted = is_unwanted
+
+    def program_of(self, statement: Statement) -> list[list[Any]]:
+        """The rows of its EXPLAIN. There are none if that is invalid, or refused to the user."""
+        step = {**statement.bind_nulls(), "sql": f"EXPLAIN {statement.text}"}
+        transaction = self._transaction
+        try:
+            if transaction is not None and (transaction.baton or transaction.failure):
+                return list(self._run_in_transaction(transaction, [step])[0]["rows"])
+            response = self._call("read", None, [*chain([step]), _CLOSE])
+            return list(self._results_of(response["results"][0])[0]["rows"])
+        except sqlite3.Error as error:
+            code = getattr(error, "sqlite_errorname", "")
+            if not code.startswith(("SQLITE_ERROR", "SQLITE_AUTH")):
+                raise
+            return []
 
     def read_outside_transaction(self, sql: str) -> list[list[Any]]:
         """Returns the rows of a query, and leaves the state of the connection alone."""

@@ -76,6 +76,15 @@ class Statement:
         return self.verb in ("CREATE", "ALTER", "DROP")
 
     @property
+    def stored_query(self) -> "Statement | None":
+        """The query of CREATE TABLE ... AS."""
+        if self.verb == "CREATE" and "TABLE" in self.words[1:3]:
+            for token in _TOKEN.finditer(self.text):
+                if token[0].upper() in ("(", "AS"):
+                    return None if token[0] == "(" else Statement(self.text[token.end() :])
+        return None
+
+    @property
     def may_write(self) -> bool:
         """Whether it can change the database."""
         if self.verb == "PRAGMA":
@@ -108,6 +117,9 @@ class Statement:
                 f"{len(self._parameters)}, and there are {len(values)} supplied."
             )
         return {"sql": self.text, "args": [_encode(value) for value in values]}
+
+    def bind_nulls(self) -> Json:
+        return self.bind([None] * len(self._parameters))
 
 
 def statement_from(text: str) -> Statement:

@@ -151,6 +151,8 @@ export interface NodeView {
   readonly dataAgeMs: number;
   /** The index that a new leader must apply before it serves weak reads; otherwise 0. */
   readonly inheritedIndex: number;
+  /** For this long after the view was published, no other node can lead. 0 on a follower. */
+  readonly leaseMs: number;
   /** The database is open and everything committed before the start is applied. */
   readonly ready: boolean;
   /** This replica differs from the others and must not be read. */

@@ -127,6 +127,7 @@ export const countOwnVote = (state: RaftState): void => {
 /** Advances a non-leader's election timer, and campaigns when it expires. */
 export const tickElection = (state: RaftState): void => {
   state.electionElapsedTicks += 1;
+  state.boundTicks = Math.max(0, state.boundTicks - 1);
   state.leaderlessTicks = hasRecentLeader(state) ? 0 : state.leaderlessTicks + 1;
   const delayTicks = state.delaysCampaigns
     ? campaignDelayTimeouts * state.options.electionTicks

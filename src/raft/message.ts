@@ -64,6 +64,8 @@ export interface Heartbeat extends Envelope {
   readonly leaderCommitIndex?: LogIndex;
   /** How far a wrong clock of the receiver is from the voters' median. Used only by drivers. */
   readonly clockSkewMs?: number;
+  /** When it was sent, by the leader's monotonic clock. The core only echoes it. */
+  readonly sentMs?: number;
 }
 
 /** What a follower tells its leader about itself. Used only by drivers. */
@@ -90,6 +92,10 @@ export interface HeartbeatReply extends Envelope {
   /** How much of the leader's next message has arrived, if only a part. Used only by drivers. */
   readonly partialBytes?: number;
   readonly report?: NodeReport;
+  /** That of the heartbeat. */
+  readonly sentMs?: number;
+  /** The sender's election timeout. A node of 1.7 reports none. Used only by drivers. */
+  readonly electionMs?: number;
 }
 
 /**

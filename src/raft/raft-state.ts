@@ -145,6 +145,12 @@ export interface RaftState {
   leaderlessTerms: number;
   /** The ticks since this node last led, or had a recent leader. */
   leaderlessTicks: number;
+  /**
+   * For this many more ticks, the node votes only in a transfer. A leader's lease relies on that
+   * (6.4.1), so unlike `hasRecentLeader` it outlasts a change of the term or the role, and a
+   * restart. The election timer never expires earlier.
+   */
+  boundTicks: number;
   /** See `Raft.delayCampaigns`. */
   delaysCampaigns: boolean;
   /** The term in which the loss of acknowledged entries was last reported. */
@@ -154,6 +160,9 @@ export interface RaftState {
   softStateReported: SoftState | undefined;
   commitIndexReported: LogIndex;
 }
+
+/** The term of the entry that creates a cluster. It has no leader. */
+const creationTerm = 1;
 
 const checkOptions = (options: RaftOptions): void => {
   const { electionTicks, heartbeatTicks } = options;
@@ -212,6 +221,8 @@ export const createRaftState = (options: RaftOptions, start: RaftStart): RaftSta
     electionElapsedTicks: 0,
     leaderlessTerms: 0,
     leaderlessTicks: 0,
+    // It may have answered a heartbeat just before it stopped, unless its cluster is new.
+    boundTicks: hardState.term > creationTerm ? options.electionTicks : 0,
     delaysCampaigns: false,
     electionTimeoutTicks: randomElectionTimeout(options),
     softState: { role: 'follower', term: hardState.term, leader: undefined },
@@ -286,6 +297,10 @@ export const leaderOf = (state: RaftState): NodeId | undefined => {
 /** Whether a leader was heard within the minimum election timeout. */
 export const hasRecentLeader = (state: RaftState): boolean =>
   leaderOf(state) !== undefined && state.electionElapsedTicks < state.options.electionTicks;
+
+/** Whether a leader, which may be this node, may count on it to elect no other. */
+export const isBound = (state: RaftState): boolean =>
+  state.role.kind === 'leader' || state.boundTicks > 0;
 
 /** The configuration in effect: the latest in the log (4.1). */
 export const membershipOf = (state: RaftState): Membership => state.history.latest.membership;

@@ -14,7 +14,8 @@
 //
 // These hold only while no node forgets what it said, so messages wait for the disk (outbox.ts),
 // and while successive quorums overlap, so members change in small steps (configuration.ts). Timers
-// and flow control decide how soon something happens, but never whether it is safe.
+// and flow control decide how soon something happens, but never whether it is safe. Only the
+// driver's lease for reads depends on time (replication/read-lease.ts).
 //
 // The core has no clock, disk, network or randomness of its own, so the simulator can replay a run
 // from a seed. A *driver* gives it ticks, messages and proposals, and then takes a *Ready*, which
@@ -27,6 +28,7 @@ import { propose, proposeAll, proposeConfiguration } from './propose.ts';
 import {
   createRaftState,
   currentSoftState,
+  isBound,
   membershipOf,
   type RaftOptions,
   type RaftStart,
@@ -72,6 +74,8 @@ export interface Raft {
   readonly followers: readonly Follower[];
   /** How many ticks the driver may give together, when the last of them is due. At least 1. */
   readonly idleTicks: number;
+  /** Whether a leader's lease may rely on this node, which then votes only in a transfer. */
+  readonly isBound: boolean;
   /** The term of an entry; undefined if the log no longer knows it, or does not have it. */
   termAt(index: LogIndex): Term | undefined;
   /** One tick of the driver's clock. */
@@ -101,7 +105,7 @@ export interface Raft {
   matchOf(node: NodeId): LogIndex | undefined;
   /** Whether this node leads a follower that still lacks entries that it had acknowledged. */
   hasLostLog(node: NodeId): boolean;
-  /** Starts a PreVote immediately, if this node may campaign. */
+  /** Starts a PreVote immediately, if this node may campaign. That overrides `isBound`. */
   campaign(): void;
   /** A message to the node could not be delivered. */
   reportUnreachable(node: NodeId): void;
@@ -159,6 +163,9 @@ export const createRaft = (options: RaftOptions, start: RaftStart): Raft => {
     },
     get idleTicks() {
       return idleTicksOf(state);
+    },
+    get isBound() {
+      return isBound(state);
     },
     tick() {
       if (state.role.kind === 'leader') tickLeader(state, state.role);

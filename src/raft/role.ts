@@ -9,7 +9,11 @@ import { indexAfter, type LogIndex, type NodeId, type Term, term as termOf } fro
 
 /** The timeout is drawn again, so that two nodes which have split a vote do not keep doing so. */
 const leaveRole = (state: RaftState): void => {
-  if (state.role.kind === 'leader') refuseReads(state, state.role);
+  if (state.role.kind === 'leader') {
+    refuseReads(state, state.role);
+    // It was part of the quorum of its own lease, which may not have ended yet.
+    state.boundTicks = state.options.electionTicks;
+  }
   state.electionElapsedTicks = 0;
   state.electionTimeoutTicks = randomElectionTimeout(state.options);
 };

@@ -13,7 +13,7 @@ import { receiveVoteReply } from '#raft/handlers/vote-reply.ts';
 import { receiveVoteRequest } from '#raft/handlers/vote-request.ts';
 import { type Message, messageProblem } from './message.ts';
 import { raiseAlarm } from './outbox.ts';
-import { hasRecentLeader, type RaftState, send } from './raft-state.ts';
+import { isBound, type RaftState, send } from './raft-state.ts';
 import { becomeFollower } from './role.ts';
 
 /** Handles one message. The sender need not be a member. */
@@ -24,8 +24,8 @@ export const step = (state: RaftState, message: Message): void => {
     return;
   }
   if (message.term > state.term) {
-    // Such a candidate is partitioned or removed, and must not disrupt the leader (4.2.3).
-    if (message.kind === 'vote-request' && !message.transfer && hasRecentLeader(state)) return;
+    // Such a candidate must neither disrupt the leader (4.2.3) nor win during its lease (6.4.1).
+    if (message.kind === 'vote-request' && !message.transfer && isBound(state)) return;
     if (advancesTerm(message)) becomeFollower(state, message.term, undefined);
   }
   if (message.term < state.term && !isValidFromStaleTerm(message)) rejectStaleTerm(state, message);

@@ -34,6 +34,10 @@ import { firstSnapshotAppend, planRaftStart, requireLogCoversDatabase } from './
 /** Heartbeat and election timeouts are counted in ticks. */
 export const raftTickMs = 25;
 
+/** `raft.electionMs` in ticks. */
+export const electionTicksOf = (electionMs: number): number =>
+  Math.max(4, Math.round(electionMs / raftTickMs));
+
 /** Small enough for a slow link to deliver an append promptly. */
 const appendBytesMax = 1024 * 1024;
 /** Limits on the appends that one follower has not acknowledged yet. */
@@ -187,11 +191,10 @@ export const openCore = async (options: ConsensusOptions, log: DurableLog): Prom
   const records = new ClusterRecords(recordIndex, context);
   records.appended(start.configurationEntries);
   records.committedTo(start.hardState.commitIndex);
-  const electionTicks = Math.max(4, Math.round(config.raft.electionMs / raftTickMs));
   const raft = createRaft(
     {
       self: nodeId(identity.name),
-      electionTicks,
+      electionTicks: electionTicksOf(config.raft.electionMs),
       heartbeatTicks: Math.max(1, Math.round(config.raft.heartbeatMs / raftTickMs)),
       appendBytesMax,
       inFlightMessagesMax,

@@ -1,6 +1,6 @@
 // Estimates the staleness of this node's data from its own monotonic clock: the time since the last
 // leader contact, and since the leader last reported a commit index that is now applied here.
-// `freshness` and `weak` reads depend on it; consensus does not.
+// `freshness` depends on it; consensus does not.
 import type { Message } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { ApplyFeed } from './apply-feed.ts';

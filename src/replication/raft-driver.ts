@@ -3,10 +3,10 @@
 // after a crash, the node could otherwise vote twice in a term, or lack entries that it has
 // acknowledged.
 import { EventEmitter } from 'node:events';
-import type { Message } from '#raft/message.ts';
+import type { Message, TimeoutNow } from '#raft/message.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { Alarm, ReadState, Ready, SnapshotRequest, SoftState } from '#raft/ready.ts';
-import type { Entry, LogIndex } from '#raft/types.ts';
+import type { Entry, LogIndex, Term } from '#raft/types.ts';
 import { type DurableLog, isMissingFileError } from '#replication/raft-log/durable-log.ts';
 import type { Transport } from '#replication/transport/transport.ts';
 import type { LogEvents } from './consensus.ts';
@@ -49,6 +49,8 @@ interface PendingSync {
   readonly messages: Message[];
 }
 
+const isTimeoutNow = (message: Message): message is TimeoutNow => message.kind === 'timeout-now';
+
 export class RaftDriver extends EventEmitter<DriverEvents> {
   readonly #raft: Raft;
   readonly #log: Pick<DurableLog, 'append' | 'read'>;
@@ -56,6 +58,7 @@ export class RaftDriver extends EventEmitter<DriverEvents> {
   readonly #annotators: ((message: Message) => Message)[] = [];
   /** Messages that wait for a sync, oldest first. */
   readonly #pendingSyncs: PendingSync[] = [];
+  #beforeTimeoutNow: ((term: Term) => Promise<void>) | undefined;
   #stopped = false;
   #commitIndex: LogIndex;
   #softState: SoftState;
@@ -75,6 +78,11 @@ export class RaftDriver extends EventEmitter<DriverEvents> {
   /** Passes every outgoing message through `annotate`, which may add fields that Raft ignores. */
   addAnnotator(annotate: (message: Message) => Message): void {
     this.#annotators.push(annotate);
+  }
+
+  /** Holds each TimeoutNow back until `prepare` has resolved. To Raft, that is a slow network. */
+  delayTimeoutNow(prepare: (term: Term) => Promise<void>): void {
+    this.#beforeTimeoutNow = prepare;
   }
 
   /** Processes all pending output of the core. Call after a batch of input. */
@@ -124,7 +132,18 @@ export class RaftDriver extends EventEmitter<DriverEvents> {
 
   #send(messages: readonly Message[]): void {
     if (messages.length === 0) return;
-    this.#transport.send(messages.map(this.#annotate));
+    const prepare = this.#beforeTimeoutNow;
+    if (prepare === undefined || !messages.some(isTimeoutNow)) {
+      this.#transport.send(messages.map(this.#annotate));
+      return;
+    }
+    this.#send(messages.filter((message) => !isTimeoutNow(message)));
+    for (const message of messages.filter(isTimeoutNow)) {
+      prepare(message.term).then(
+        () => this.#run(() => this.#transport.send([this.#annotate(message)])),
+        (error: unknown) => this.#fail(error),
+      );
+    }
   }
 
   readonly #annotate = (message: Message): Message => {

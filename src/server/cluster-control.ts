@@ -102,7 +102,7 @@ export const startClusterControl = (
     const timer = every(heartbeatMs, () => {
       const { role, leader } = raft.softState;
       if (leader !== undefined) clearInterval(timer);
-      else if (role !== 'candidate' && shouldTick()) raft.campaign();
+      else if (role !== 'candidate' && !raft.isBound && shouldTick()) raft.campaign();
       driver.drain();
     });
   }

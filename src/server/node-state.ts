@@ -4,6 +4,7 @@
 import { EventEmitter } from 'node:events';
 import type { NodeName } from '#base/identity/names.ts';
 import { machineMs } from '#base/io/clock.ts';
+import { withTimeout } from '#base/io/timers.ts';
 import { historyOf } from '#cluster/cdc/history.ts';
 import type { ConsistencyChecker } from '#cluster/consistency/consistency-checker.ts';
 import { behindMs, stallTicks } from '#cluster/leadership/limits.ts';
@@ -20,6 +21,7 @@ import type { Raft } from '#raft/raft.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
 import type { LeaderContact } from '#replication/leader-contact.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
+import type { ReadLease } from '#replication/read-lease.ts';
 import type { WriterActivity } from '#replication/writer-activity.ts';
 import type { ApiHealth } from '#server/api/api-health.ts';
 import type { ViewPush } from '#server/api/node-rpc.ts';
@@ -37,6 +39,9 @@ export interface NodeStateOptions {
   readonly supervisor: WriterSupervisor;
   readonly members: Members;
   readonly contact: LeaderContact;
+  readonly lease: ReadLease;
+  /** `raft.electionMs`. */
+  readonly electionMs: number;
   readonly checker: ConsistencyChecker;
   readonly disk: DiskMonitor;
   readonly writer: WriterActivity;
@@ -50,6 +55,8 @@ export interface NodeStateOptions {
 export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
   /** A `draining` node is not ready, but still serves every request. */
   phase: 'running' | 'draining' | 'closing' = 'running';
+  /** Resolves when the API servers have taken the views so far. Set once there are any. */
+  whenViewsTaken = (): Promise<unknown> => Promise.resolve();
   readonly #options: NodeStateOptions;
   readonly #serving = Promise.withResolvers<void>();
   /** The commit index at startup, or the entry that every new cluster needs. */
@@ -65,11 +72,15 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
 
   constructor(options: NodeStateOptions) {
     super();
-    const { raft, driver, feed } = options;
+    const { raft, driver, feed, lease } = options;
     this.#options = options;
     this.#readyIndex = Math.max(confirmingIndex, raft.commitIndex);
     this.#startIndex = raft.lastIndex;
     driver.on('role', () => this.publish());
+    driver.on('received', (messages) => {
+      if (lease.receive(messages)) this.publish();
+    });
+    driver.delayTimeoutNow((term) => this.#endLease(term));
     feed.on('opened', () => this.publish());
     feed.on('applied', () => this.publish());
     feed.on('blocked', () => this.publish());
@@ -170,6 +181,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
 
   view(): ViewPush {
     const { self, raft, feed, supervisor, members, contact, checker } = this.#options;
+    const { lease, electionMs } = this.#options;
     const { role, term, leader } = raft.softState;
     const record = leader === undefined ? undefined : members.record(leader);
     const { foreignKeys, areKeysUnasked } = this.#options.settings();
@@ -177,6 +189,8 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
     return {
       ...ages,
       inheritedIndex: checker.isStalledForGood ? 0 : ages.inheritedIndex,
+      // While a voter runs 1.7, a leader reads alone unless it has stalled for an election timeout.
+      leaseMs: lease.grant(ages.atMs) ?? Math.max(0, electionMs - ages.leaderContactMs),
       role: role === 'pre-candidate' ? 'candidate' : role,
       voter: votingNames(raft.membership).has(self),
       term,
@@ -196,6 +210,14 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
       history: this.#historyAt(members.latest.record, term),
       foreignKeys: areKeysUnasked ? 'unasked' : foreignKeys,
     };
+  }
+
+  /** Resolves when no API server reads alone. One that is paused is waited out. */
+  async #endLease(term: number): Promise<void> {
+    const leftMs = this.#options.lease.end(term);
+    this.publish();
+    // A timer may fire a millisecond early.
+    await withTimeout(this.whenViewsTaken(), leftMs + 2, undefined);
   }
 
   /** A view follows every batch, so the hash is computed only when its inputs change. */

@@ -32,11 +32,17 @@ import type { OpenWriter } from '#db/workers/writer/writer-main.ts';
 import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import type { ArchiveOrigin, MemberRecord } from '#protocol/member.ts';
 import { logIndex, nodeId } from '#raft/types.ts';
-import { type LogEvents, openConsensus } from '#replication/consensus.ts';
+import {
+  electionTicksOf,
+  type LogEvents,
+  openConsensus,
+  raftTickMs,
+} from '#replication/consensus.ts';
 import { LeaderContact } from '#replication/leader-contact.ts';
 import { LeaderTasks } from '#replication/leader-tasks.ts';
 import { LogCompactor } from '#replication/log-compactor.ts';
 import { RaftMetrics } from '#replication/raft-metrics.ts';
+import { ReadLease } from '#replication/read-lease.ts';
 import { ReadRounds } from '#replication/read-rounds.ts';
 import { keepClockSaved } from '#replication/saved-clock.ts';
 import { LeaderTransactions } from '#replication/transactions/transactions.ts';
@@ -164,6 +170,13 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
   const transactions = new LeaderTransactions(writes, random, log);
   const { electionMs } = config.raft;
   const contact = new LeaderContact({ raft, driver, feed, nowMs: machineMs, electionMs });
+  const lease = new ReadLease({
+    self: nodeId(self),
+    raft,
+    electionMs: electionTicksOf(electionMs) * raftTickMs,
+    nowMs: machineMs,
+  });
+  driver.addAnnotator((message) => lease.annotate(message));
   const rounds = new ReadRounds(raft, driver);
   calls.serve(peerCalls.readIndex, async () => {
     const reply = await rounds.request();
@@ -362,6 +375,8 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     supervisor,
     members,
     contact,
+    lease,
+    electionMs,
     checker,
     disk,
     writer,

@@ -235,6 +235,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   users.attach(apiServers);
   const denials = new NodeDenials({ node, apiServers, log });
   state.on('view', (view) => apiServers.push(view));
+  state.whenViewsTaken = () => apiServers.whenCaughtUp();
   state.publish();
   serveStatistics(node, apiServers);
   serveOverview(node, apiServers);

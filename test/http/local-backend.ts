@@ -129,6 +129,7 @@ export class LocalBackend implements Backend {
       leaderContactMs: 0,
       dataAgeMs: 0,
       inheritedIndex: 0,
+      leaseMs: (this.viewOverrides.role ?? 'leader') === 'leader' ? this.electionMs / 2 : 0,
       ready: true,
       quarantined: false,
       generation: 0,

@@ -23,6 +23,8 @@ test('a joint configuration shows both halves and pending learners', () => {
 
 test('rejected votes and PreVotes are marked', () => {
   const node = createLoneNode(contentsWith(['a', 'b', 'c'], [2, 2]));
+  node.cluster.tick('a', 10);
+  node.sent();
   const [refused] = node.receive(voteRequestMessage({ term: 3, last: [1, 1] }));
   assert.ok(refused !== undefined);
   assert.equal(describeMessage(refused), 'a->b vote-reply term=3 refused');

@@ -98,6 +98,7 @@ test('3.8 a candidate cannot win before its own vote is durable', () => {
 test('3.6.1 a vote needs a log that is at least as up to date: last term first, then length', () => {
   const grantsVoteTo = (last: readonly [number, number]): boolean | undefined => {
     const node = createLoneNode(contentsWith(['a', 'b', 'c'], [3, 3]));
+    node.cluster.tick('a', 10);
     return isGranted(node.receive(voteRequestMessage({ term: 9, last })));
   };
   assert.equal(grantsVoteTo([3, 3]), true);

@@ -31,6 +31,8 @@ const ticksUntilCampaign = ({ raft }: LoneNode): number => {
 
 test('it keeps voting, and campaigns again after a bounded time', () => {
   const node = createFormerLeader();
+  // Its lease may last that long.
+  node.cluster.tick('a', electionTicks);
   const { lastIndex, lastTerm } = node.raft;
   const request = { kind: 'vote-request', from: b, to: a, term: term(3) } as const;
   const replies = node.receive({
@@ -41,7 +43,7 @@ test('it keeps voting, and campaigns again after a bounded time', () => {
     lastTerm,
   });
   assert.ok(replies.some((reply) => reply.kind === 'vote-reply' && reply.granted));
-  assert.equal(ticksUntilCampaign(node), campaignDelayTimeouts * electionTicks + 1);
+  assert.equal(ticksUntilCampaign(node), (campaignDelayTimeouts - 1) * electionTicks + 1);
 });
 
 test('the whole delay begins again when its successor is lost', () => {

@@ -6,6 +6,9 @@ import type { Random } from '#test/raft/random.ts';
 export const timeScale = 10;
 export const secondMs = 1000 / timeScale;
 
+/** The mean length of a tick. */
+export const tickMs = 10;
+
 /** Chances are from 0 to 1; `...EveryMs` is a mean, Infinity for never. */
 export interface FaultProfile {
   readonly lossChance: number;

@@ -57,15 +57,18 @@ const transportTests = testsIn(
   'replication/transport/{calls,frame-link,hostile-peers,snapshots,links}',
 );
 
+const isAroundRaft = ({ file }: Mutation): boolean => /^(cluster|server)\//.test(file);
+
 /** Undefined for a bug that the simulator must find by itself. */
-const testsOf = ({ file }: Mutation): Check | undefined => {
+const testsOf = (mutation: Mutation): Check | undefined => {
+  const { file } = mutation;
   if (file.startsWith('raft/')) return raftTests;
-  if (/^(cluster|server)\//.test(file)) return undefined;
+  if (isAroundRaft(mutation) || file === 'replication/read-lease.ts') return undefined;
   return file.startsWith('replication/raft-log/') ? logTests : transportTests;
 };
 
-/** A life of a cluster takes longer than a run of Raft, so its seeds are limited by time. */
-const clusterSeeds = ['--seeds', '1000000', '--seconds', '120'];
+/** For the bugs that the simulator must find by itself, the seeds are limited by time. */
+const timedSeeds = ['--seeds', '1000000', '--seconds', '120'];
 
 /** Ends the program at its first failure. */
 const run = async (copy: string, { parameters, failure }: Check): Promise<Outcome> => {
@@ -112,8 +115,8 @@ const tryMutation = async (copy: string, mutation: Mutation): Promise<Outcome> =
   }
   writeFileSync(path, parts.join(mutation.replace));
   const tests = testsOf(mutation);
-  const mode = tests === undefined ? ['--cluster'] : [];
-  const seeds = tests === undefined ? clusterSeeds : ['--seeds', values.seeds];
+  const mode = isAroundRaft(mutation) ? ['--cluster'] : [];
+  const seeds = tests === undefined ? timedSeeds : ['--seeds', values.seeds];
   let outcome = tests && (await run(copy, tests));
   if (outcome === undefined || (outcome.kind === 'survived' && tests !== transportTests)) {
     outcome = await run(copy, simulatorWith(...mode, ...seeds));

@@ -3,6 +3,7 @@
 
 import { clusterMutations } from '#test/sim/mutations/cluster.ts';
 import { electionMutations } from '#test/sim/mutations/elections.ts';
+import { leaseMutations } from '#test/sim/mutations/lease.ts';
 import { logMutations } from '#test/sim/mutations/log.ts';
 import type { Mutation } from '#test/sim/mutations/mutation.ts';
 import { replicationMutations } from '#test/sim/mutations/replication.ts';
@@ -11,6 +12,7 @@ import { transportMutations } from '#test/sim/mutations/transport.ts';
 export const mutations: readonly Mutation[] = [
   ...electionMutations,
   ...replicationMutations,
+  ...leaseMutations,
   ...logMutations,
   ...transportMutations,
   ...clusterMutations,

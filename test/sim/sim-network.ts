@@ -61,9 +61,10 @@ export const createSimNetwork = (): SimNetwork => {
       return;
     }
     world.trace(() => describeMessage(message));
-    const receive = ({ node, rankWatch }: Incarnation): void => {
-      node.raft.step(message);
-      rankWatch?.receive([message]);
+    const receive = (incarnation: Incarnation): void => {
+      incarnation.node.raft.step(message);
+      incarnation.rankWatch?.receive([message]);
+      world.leases.receive(incarnation, message);
     };
     runOnNode(world, target, receive, target.incarnation);
   };

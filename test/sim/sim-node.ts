@@ -27,7 +27,7 @@ import {
   type TestNode,
   type TestNodeHooks,
 } from '../raft/test-node.ts';
-import { timeScale } from './fault-profile.ts';
+import { tickMs, timeScale } from './fault-profile.ts';
 import { type DiskOptions, SimDisk } from './sim-disk.ts';
 import { applyCommand } from './workload.ts';
 import type { World } from './world.ts';
@@ -179,6 +179,7 @@ export const runOnNode = (
     incarnation.node.turn();
     world.checks.afterTurn(incarnation.node);
     world.listener.afterTurn(incarnation);
+    world.leases.publish(incarnation);
     scheduleSync(world, sim, incarnation);
   } catch (error) {
     if (!(error instanceof Crash)) throw error;
@@ -257,7 +258,11 @@ const createHooks = (
   send(message: Message) {
     maybeCrash(world, sim, 'before sending a message');
     world.checks.onSend(incarnationOf().node, message);
-    world.send(incarnationOf().rankWatch?.annotate(message) ?? message);
+    world.leases.send(
+      sim,
+      incarnationOf(),
+      incarnationOf().rankWatch?.annotate(message) ?? message,
+    );
   },
   onReady(ready: Ready) {
     maybeCrash(world, sim, 'before processing a Ready');
@@ -270,6 +275,7 @@ const createHooks = (
   onApplied(entry: Entry) {
     const incarnation = incarnationOf();
     world.checks.onApplied(incarnation.node, entry);
+    world.leases.onApplied(entry);
     applyCommand(incarnation.values, entry);
     world.listener.onApplied(incarnation, entry);
     if (world.random.chance(0.1)) sim.checkpoint = incarnation.node.takeSnapshot();
@@ -371,6 +377,7 @@ export const start = (world: World, sim: SimNode): void => {
   const nowMs = Math.floor(world.queue.now);
   const wallMs = Math.max(0, nowMs + sim.clockErrorMs);
   const termFloor = nowMs % 3 === 0 ? term(Math.floor(wallMs / 100)) : termZero;
+  const electionTicks = world.leases.electionTicksOf(sim.id);
   const incarnation: Incarnation = {
     node: createTestNode({
       id: sim.id,
@@ -378,7 +385,7 @@ export const start = (world: World, sim: SimNode): void => {
       raftStart: plan.start,
       codec: configurationCodec,
       database: sim.checkpoint,
-      options: { ...world.raftOptions, termFloor },
+      options: { ...world.raftOptions, electionTicks, termFloor },
       random: world.random.below,
       hooks: createHooks(world, sim, () => incarnation),
     }),
@@ -394,7 +401,7 @@ export const start = (world: World, sim: SimNode): void => {
 
 const scheduleTick = (world: World, sim: SimNode, incarnation: Incarnation): void => {
   const spread = 1 + (world.random.below(200) / 100 - 1) * world.profile.tickSpread;
-  world.queue.schedule(10 * spread, () => {
+  world.queue.schedule(tickMs * spread, () => {
     if (sim.incarnation !== incarnation) return;
     scheduleTick(world, sim, incarnation);
     if (sim.suspendedUntil > world.queue.now) return;

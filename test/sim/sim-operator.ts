@@ -161,6 +161,7 @@ export const startFaults = (world: World, network: SimNetwork): void => {
       // Its timers fire in a burst, and its wall clock is set up to 15 s ahead or behind.
       sim.clockErrorMs = (ticks - 15) * 1000;
       runOnNode(world, sim, ({ node }) => {
+        world.leases.onClockJump();
         for (let count = 0; count < ticks; count += 1) node.raft.tick();
       });
     },

@@ -15,6 +15,7 @@ import { drawFaultProfile, noFaults } from './fault-profile.ts';
 import { type ChooseFaults, checkLeadership } from './leadership-check.ts';
 import { createSimClients, type Workload } from './sim-clients.ts';
 import type { DiskOptions } from './sim-disk.ts';
+import { SimLeases } from './sim-leases.ts';
 import { createSimNetwork } from './sim-network.ts';
 import {
   createSimNode,
@@ -135,10 +136,11 @@ export const runSeed = (options: RunOptions): RunResult => {
     acceptsAnyStoreId,
     formats: options.switchesFormat === true ? new DataFormats(() => world) : undefined,
     slow: new SlowFaults(() => world),
+    // The check of the leadership has limits in seconds, which assume the usual timeout.
+    leases: new SimLeases(() => world, seed, seed % 4 === 1 && !hasSlowFaults ? nodes : []),
     hasSlowFaults,
     listener: clients.listener,
     raftOptions: {
-      electionTicks: 6,
       heartbeatTicks: 2,
       // A real append holds a whole batch of writes. The check of availability needs that too,
       // because a batch in tiny appends takes many round trips of a slow link.

@@ -8,6 +8,7 @@ import type { DataFormats } from './data-format.ts';
 import type { EventQueue } from './event-queue.ts';
 import type { FaultProfile } from './fault-profile.ts';
 import type { DiskOptions } from './sim-disk.ts';
+import type { SimLeases } from './sim-leases.ts';
 import type { NodeListener, SimNode } from './sim-node.ts';
 import type { SlowFaults } from './slow-faults.ts';
 
@@ -21,6 +22,9 @@ export interface Counts {
   configurations: number;
   jointConfigurations: number;
   transfers: number;
+  /** Views with a lease, and transfers that waited for an API server to give one up. */
+  leasesGranted: number;
+  transfersHeld: number;
   /** Planned transfers that found a transaction open, and those that reached the limit. */
   waitingTransfers: number;
   /** Batches and transactions that were sent before the reply to the previous COMMIT. */
@@ -88,6 +92,8 @@ export const createCounts = (): Counts => ({
   configurations: 0,
   jointConfigurations: 0,
   transfers: 0,
+  leasesGranted: 0,
+  transfersHeld: 0,
   waitingTransfers: 0,
   earlyBatches: 0,
   earlyTransactions: 0,
@@ -149,6 +155,7 @@ export interface World {
   readonly formats: DataFormats | undefined;
   /** Without `hasSlowFaults`, it delays nothing. */
   readonly slow: SlowFaults;
+  readonly leases: SimLeases;
   readonly hasSlowFaults: boolean;
   /** Replaced when the recovery phase starts. */
   profile: FaultProfile;

@@ -41,7 +41,15 @@ import {
 } from './data-request.ts';
 import { forward } from './forwarding.ts';
 import { ReadTransactions, type TransactionLimits } from './read-transactions.ts';
-import { awaitInherited, awaitLevel, lacksInherited, type ReadLimits, Reads } from './reads.ts';
+import {
+  awaitInherited,
+  awaitLevel,
+  confirmLeader,
+  hasLease,
+  lacksInherited,
+  type ReadLimits,
+  Reads,
+} from './reads.ts';
 import {
   hasSql,
   type RunningRequest,
@@ -245,6 +253,10 @@ export class DataService {
     const isDefaultRead = request.kind === 'query' && level === 'weak';
     if ((isDefaultRead || request.kind === 'describe') && lacksInherited(backend))
       return awaitInherited(backend, running).then(() => this.#route(running, level));
+    // A transaction that only reads and is rolled back never finds out that its leader was replaced.
+    const beginsToRead = request.kind === 'transaction-open' || request.kind === 'describe';
+    if (beginsToRead && isLeader && !hasLease(backend))
+      return confirmLeader(backend, running).then(() => runTransactionStep(this.#steps, running));
     if (isTransactionStep(request.kind)) return runTransactionStep(this.#steps, running);
     if (request.kind === 'load-step') {
       running.enter('proposed');

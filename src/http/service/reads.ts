@@ -54,8 +54,22 @@ export const awaitLevel = (
   level: Level,
 ): Awaitable<LevelOutcome> => {
   if (level === 'none') return isStale(backend, running.options) ? stale : satisfied;
-  if (level !== 'weak' || leaderSilentMs(backend) > 0) return awaitQuorum(backend, running, level);
-  return lacksInherited(backend) ? awaitInherited(backend, running) : satisfied;
+  if (level !== 'weak') return awaitQuorum(backend, running, level);
+  if (lacksInherited(backend))
+    return awaitInherited(backend, running).then(() => awaitLevel(backend, running, level));
+  return hasLease(backend) ? satisfied : awaitQuorum(backend, running, level);
+};
+
+/** Whether this node is certain to be the only leader; see replication/read-lease.ts. */
+export const hasLease = (backend: Backend): boolean => backend.viewAgeMs() < backend.view.leaseMs;
+
+/** Has a quorum confirm that this node leads, within the time of a write. @throws CodedError */
+export const confirmLeader = async (backend: Backend, running: RunningRequest): Promise<void> => {
+  running.enter('waiting');
+  const waitMs = Math.min(running.options.timeoutMs, running.startWithinMs ?? Infinity);
+  accepted(await backend.readIndex('linearizable', Math.max(waitMs, confirmMsMin)));
+  // A follower gets its index from the leader.
+  if (backend.view.role !== 'leader') throw noLongerLeader();
 };
 
 /** Whether this node is a new leader that has yet to apply the entries of earlier leaders. */
@@ -68,15 +82,12 @@ export const lacksInherited = ({ view }: Backend): boolean =>
  *
  * @throws CodedError `not_ready` at the request's deadline, `not_leader`, `replica_differs`
  */
-export const awaitInherited = async (
-  backend: Backend,
-  running: RunningRequest,
-): Promise<LevelOutcome> => {
+export const awaitInherited = async (backend: Backend, running: RunningRequest): Promise<void> => {
   for (;;) {
     running.enter('waiting');
     const { role, inheritedIndex, quarantined } = backend.view;
-    if (role !== 'leader') throw new CodedError('not_leader', 'This node is no longer the leader');
-    if (!lacksInherited(backend)) return satisfied;
+    if (role !== 'leader') throw noLongerLeader();
+    if (!lacksInherited(backend)) return;
     if (quarantined) throw new CodedError('replica_differs', replicaDiffersMessage);
     // A node that has forwarded the read gives up at the same deadline, and knows no reason.
     if (running.options.timeoutMs - running.elapsedMs < 2 * inheritedPollMs) {
@@ -85,6 +96,8 @@ export const awaitInherited = async (
     await backend.whenApplied(inheritedIndex, inheritedPollMs);
   }
 };
+
+const noLongerLeader = () => new CodedError('not_leader', 'This node is no longer the leader');
 
 const awaitQuorum = async (
   backend: Backend,

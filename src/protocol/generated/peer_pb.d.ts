@@ -143,6 +143,7 @@ export interface Heartbeat {
   readContext: number;
   leaderCommitIndex: number;
   clockSkewMs: number;
+  sentMs: number;
 }
 
 export declare const HeartbeatSchema: Schema<Heartbeat>;
@@ -155,6 +156,8 @@ export interface HeartbeatReply {
   note: Uint8Array;
   partialBytes: number;
   report: NodeReport | null;
+  sentMs: number;
+  electionMs: number;
 }
 
 export declare const HeartbeatReplySchema: Schema<HeartbeatReply>;

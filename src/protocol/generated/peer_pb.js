@@ -397,6 +397,11 @@ const descriptor = {
            "type": "uint64",
            "id": 7,
            "protoName": "clock_skew_ms"
+          },
+          "sentMs": {
+           "type": "uint64",
+           "id": 8,
+           "protoName": "sent_ms"
           }
          }
         },
@@ -431,6 +436,16 @@ const descriptor = {
           "report": {
            "type": "NodeReport",
            "id": 7
+          },
+          "sentMs": {
+           "type": "uint64",
+           "id": 8,
+           "protoName": "sent_ms"
+          },
+          "electionMs": {
+           "type": "uint64",
+           "id": 9,
+           "protoName": "election_ms"
           }
          }
         },

@@ -6,7 +6,7 @@ import { type RaftState, send } from '#raft/raft-state.ts';
 import { termZero } from '#raft/types.ts';
 import { followLeader } from './leader-checks.ts';
 
-/** Advances the commit index and echoes the read-index round (6.4). */
+/** Advances the commit index and echoes the read-index round (6.4) and the time of sending. */
 export const receiveHeartbeat = (state: RaftState, message: Heartbeat): void => {
   if (!followLeader(state, message)) return;
   if (message.commitIndex > state.log.lastIndex) reportLostLog(state, message);
@@ -17,6 +17,7 @@ export const receiveHeartbeat = (state: RaftState, message: Heartbeat): void => 
     to: message.from,
     term: state.term,
     readContext: message.readContext,
+    ...(message.sentMs !== undefined && { sentMs: message.sentMs }),
   });
 };
 

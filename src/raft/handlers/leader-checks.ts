@@ -14,15 +14,13 @@ import { type LogIndex, maxIndex, type NodeId, type Term } from '#raft/types.ts'
 export const followLeader = (state: RaftState, message: Append | Heartbeat | Snapshot): boolean => {
   invariant(message.term === state.term, 'a leader is followed in its own term');
   const leader = leaderOf(state);
-  if (leader === message.from) {
-    state.electionElapsedTicks = 0;
-    return true;
-  }
-  if (leader !== undefined) {
+  if (leader !== undefined && leader !== message.from) {
     raiseAlarm(state.outbox, { kind: 'second-leader', node: message.from, term: message.term });
     return false;
   }
-  becomeFollower(state, state.term, message.from);
+  if (leader === undefined) becomeFollower(state, state.term, message.from);
+  state.electionElapsedTicks = 0;
+  state.boundTicks = state.options.electionTicks;
   return true;
 };
 

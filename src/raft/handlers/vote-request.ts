@@ -2,7 +2,7 @@
 // own configuration, which may be older than the candidate's (4.1).
 import { invariant } from '#base/invariant.ts';
 import type { VoteRequest } from '#raft/message.ts';
-import { leaderOf, type RaftState, send } from '#raft/raft-state.ts';
+import { isBound, leaderOf, type RaftState, send } from '#raft/raft-state.ts';
 import { term as termOf } from '#raft/types.ts';
 
 /** Grants or rejects the vote. A PreVote changes no state. */
@@ -35,6 +35,8 @@ export const receiveVoteRequest = (state: RaftState, message: VoteRequest): void
 const canVoteFor = (state: RaftState, message: VoteRequest): boolean => {
   if (message.term > state.term) return true;
   if (state.votedFor === message.from) return true;
+  // Any late message can have brought this node into the candidate's term.
+  if (isBound(state) && !message.transfer) return false;
   return state.votedFor === undefined && leaderOf(state) === undefined;
 };
 

@@ -153,6 +153,7 @@ const heartbeatFrom = (message: proto.Heartbeat): PeerMessage => ({
     leaderCommitIndex: logIndex(message.leaderCommitIndex),
   }),
   ...(message.clockSkewMs > 0 && { clockSkewMs: message.clockSkewMs }),
+  ...(message.sentMs > 0 && { sentMs: message.sentMs }),
 });
 
 const heartbeatReplyFrom = (message: proto.HeartbeatReply): PeerMessage => ({
@@ -162,6 +163,8 @@ const heartbeatReplyFrom = (message: proto.HeartbeatReply): PeerMessage => ({
   ...(message.note.length > 0 && { note: message.note }),
   ...(message.partialBytes > 0 && { partialBytes: message.partialBytes }),
   ...(message.report && { report: reportFrom(message.report) }),
+  ...(message.sentMs > 0 && { sentMs: message.sentMs }),
+  ...(message.electionMs > 0 && { electionMs: message.electionMs }),
 });
 
 const reportFrom = (report: proto.NodeReport) => {

@@ -224,7 +224,7 @@ const openApiServer = async (
       issuers: auth.unreachableIssuers(),
     }),
     setView: (view) => {
-      backend.update(view, machineMs());
+      backend.update(view, machineMs);
       // Views come several times a second.
       limitGarbage();
     },

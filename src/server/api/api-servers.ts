@@ -131,6 +131,11 @@ export class ApiServers {
     for (const { notify } of this.#running) notify.setView(view);
   }
 
+  /** Resolves when each server has exited, or has processed all that was sent to it. */
+  whenCaughtUp(): Promise<unknown> {
+    return this.#callAll((server) => server.ping());
+  }
+
   /** Notifies all servers, including those that are starting. */
   broadcast(send: (server: Notifier<ApiService>) => void): void {
     for (const { notify } of this.#all) send(notify);

@@ -119,6 +119,7 @@ export class ApiServerBackend implements Backend {
       leaderContactMs: Number.MAX_SAFE_INTEGER,
       dataAgeMs: Number.MAX_SAFE_INTEGER,
       inheritedIndex: 0,
+      leaseMs: 0,
       ready: false,
       quarantined: false,
       generation: 0,
@@ -127,14 +128,15 @@ export class ApiServerBackend implements Backend {
     };
   }
 
-  /** Takes a new view. `machineNowMs` uses the same clock as `push.atMs`. */
-  update(push: ViewPush, machineNowMs: number): void {
+  /** Takes a new view. `machineMs` is the same clock as `push.atMs`. */
+  update(push: ViewPush, machineMs: () => number): void {
     // Replace the readers first, so that the waiters released below read the new database.
     // They read the cluster's settings only once, and an empty database does not have them yet.
     const hasFirstEntry = this.view.appliedIndex === 0 && push.appliedIndex > 0;
     if (push.generation !== this.view.generation || hasFirstEntry) this.#readers.renew();
     this.view = { ...push, name: this.view.name };
-    this.#viewAtMs = this.#nowMs() - (machineNowMs - push.atMs);
+    // In this order, a pause between the two readings makes the view seem older, not newer.
+    this.#viewAtMs = this.#nowMs() - (machineMs() - push.atMs);
     this.#gate.update(push.catchingUp, push.appliedIndex === 0);
     for (const { index, resolve } of this.#indexWaiters)
       if (index <= push.appliedIndex) resolve(true);

@@ -30,13 +30,31 @@ test('data older than freshness allows is refused at level none, except at the l
   assert.equal(await readWith('freshness=10ms'), stale, 'a stalled leader');
 });
 
-test('a weak read confirms leadership if the leader has stalled for an election timeout', async (context) => {
+test('whatever reads at the default level asks a quorum once the lease has ended', async (context) => {
   const { send, backend } = await openTestApiServer(context);
-  assert.equal((await send('GET', selectOne, { user })).text, oneResult);
-  assert.equal(backend.calls.readIndex, 0);
-  backend.leaderSilenceMs = 601;
-  assert.equal((await send('GET', selectOne, { user })).text, oneResult);
-  assert.equal(backend.calls.readIndex, 1);
+  const pipeline = (...requests: readonly object[]) =>
+    send('POST', '/v2/pipeline', {
+      user,
+      body: JSON.stringify({ requests: [...requests, { type: 'close' }] }),
+    });
+  const execute = (sql: string) => ({ type: 'execute', stmt: { sql } });
+  const reads = {
+    query: () => send('GET', selectOne, { user }),
+    request: () => send('POST', '/db/request', { user, body: '["SELECT 1"]' }),
+    libsql: () => pipeline(execute('SELECT 1')),
+    describe: () => pipeline({ type: 'describe', sql: 'SELECT 1' }),
+    transaction: () => pipeline(...['BEGIN IMMEDIATE', 'SELECT 1', 'ROLLBACK'].map(execute)),
+  };
+  backend.viewOverrides = { leaseMs: 200 };
+  for (const [name, read] of Object.entries(reads)) {
+    for (const viewAgeMs of [199, 200]) {
+      backend.leaderSilenceMs = viewAgeMs;
+      backend.calls.readIndex = 0;
+      const { status, text } = await read();
+      assert.deepEqual([status, text.includes('"error"')], [200, false], text);
+      assert.equal(backend.calls.readIndex, viewAgeMs - 199, name);
+    }
+  }
 });
 
 test('a weak read on a new leader waits for inherited entries, and fails at its deadline', async (context) => {

@@ -74,7 +74,9 @@ const samples: readonly PeerMessage[] = [
     readContext: 0,
     leaderCommitIndex: logIndex(9),
     clockSkewMs: 15_000,
+    sentMs: 2 ** 40,
   },
+  { kind: 'heartbeat-reply', ...envelope, readContext: 0, sentMs: 2 ** 40, electionMs: 600 },
   { kind: 'heartbeat-reply', ...envelope, readContext: 77 },
   { kind: 'heartbeat-reply', ...envelope, readContext: 0, note: Buffer.from('a note') },
   {

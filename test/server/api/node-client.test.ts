@@ -29,6 +29,7 @@ const push = {
   leaderContactMs: 7,
   dataAgeMs: 7,
   inheritedIndex: 0,
+  leaseMs: 0,
   history: '',
   foreignKeys: true,
   ready: true,
@@ -75,17 +76,27 @@ test('the time since leader contact keeps growing while the node is silent', (co
   let now = 1000;
   const backend = createBackend(context, () => now);
   assert.ok(leaderSilentMs(backend) > 1e9, 'no view has arrived yet');
-  backend.update(push, 50);
+  backend.update(push, () => 50);
   assert.equal(leaderSilentMs(backend), 7);
   now += 5000;
   assert.equal(leaderSilentMs(backend), 5007);
-  backend.update({ ...push, role: 'leader', leaderContactMs: 0 }, 50);
+  backend.update({ ...push, role: 'leader', leaderContactMs: 0 }, () => 50);
   now += 600;
   assert.equal(leaderSilentMs(backend), 0);
   now += 1;
   assert.equal(leaderSilentMs(backend), 601, 'another node may be the leader by now');
-  backend.update({ ...push, role: 'leader', leaderContactMs: 0 }, 9050);
+  backend.update({ ...push, role: 'leader', leaderContactMs: 0 }, () => 9050);
   assert.equal(leaderSilentMs(backend), 9000, 'the view was delayed in the pipe');
+});
+
+test('a pause while a view is taken does not make it seem newer', (context) => {
+  let now = 1000;
+  const backend = createBackend(context, () => now);
+  backend.update(push, () => {
+    now += 5000;
+    return push.atMs;
+  });
+  assert.equal(backend.viewAgeMs(), 5000);
 });
 
 const request = {

@@ -102,14 +102,14 @@ export const electionMutations: readonly Mutation[] = [
   {
     name: 'followers of a live leader vote',
     file: 'raft/step.ts',
-    find: '&& hasRecentLeader(state)) return;',
-    replace: '&& hasRecentLeader(state) && state.term < 0) return;',
+    find: '&& isBound(state)) return;',
+    replace: '&& isBound(state) && state.term < 0) return;',
   },
   {
     name: 'followers of a live leader do not vote in a transfer',
     file: 'raft/step.ts',
-    find: "message.kind === 'vote-request' && !message.transfer && hasRecentLeader",
-    replace: "message.kind === 'vote-request' && hasRecentLeader",
+    find: "message.kind === 'vote-request' && !message.transfer && isBound",
+    replace: "message.kind === 'vote-request' && isBound",
   },
   {
     name: 'a leader without a quorum does not step down',

@@ -58,7 +58,7 @@ export const replicationMutations: readonly Mutation[] = [
   {
     name: 'reads of a former leader are forgotten',
     file: 'raft/role.ts',
-    find: "if (state.role.kind === 'leader') refuseReads(state, state.role);",
+    find: 'refuseReads(state, state.role);',
     replace: 'refuseReads;',
   },
   {
@@ -203,7 +203,7 @@ export const replicationMutations: readonly Mutation[] = [
   {
     name: 'a second leader of a term is followed',
     file: 'raft/handlers/leader-checks.ts',
-    find: '  if (leader !== undefined) {',
+    find: '  if (leader !== undefined && leader !== message.from) {',
     replace: '  if (leader === state.self) {',
   },
   {

@@ -26,7 +26,7 @@ const escapeHelp = (help: string): string => help.replaceAll('\\', '\\\\').repla
 
 const escapeLabelValue = (value: string): string => escapeHelp(value).replaceAll('"', '\\"');
 
-const formatLabels = ({ labels }: Sample): string => {
+const formatLabels = ({ labels }: Pick<Sample, 'labels'>): string => {
   const pairs = Object.entries(labels)
     .sort(([left], [right]) => (left < right ? -1 : 1))
     .map(([key, value]) => `${key}="${escapeLabelValue(value)}"`);
@@ -36,9 +36,13 @@ const formatLabels = ({ labels }: Sample): string => {
 const formatSample = (sample: Sample): string =>
   `${sample.name}${formatLabels(sample)} ${sample.value}\n`;
 
-/** The sample names that belong to a family. */
-const sampleNames = (name: string, { type }: Family): readonly string[] =>
-  type === 'histogram' ? [`${name}_bucket`, `${name}_sum`, `${name}_count`] : [name];
+const histogramSuffixes = ['_bucket', '_sum', '_count'];
+
+/** Prometheus takes a series of a histogram for complete once a line of another one follows. */
+const groupBySeries = (samples: readonly Sample[]): Sample[] => {
+  const seriesOf = ({ labels: { le: _bound, ...labels } }: Sample) => formatLabels({ labels });
+  return [...Map.groupBy(samples, seriesOf).values()].flat();
+};
 
 /**
  * Renders all families, including empty ones, and drops samples without a family. Histogram samples
@@ -49,14 +53,14 @@ export const formatMetrics = (
   samples: readonly Sample[],
 ): string => {
   const byName = Map.groupBy(samples, ({ name }) => name);
+  const named = (name: string): Sample[] => byName.get(name) ?? [];
   return Object.entries(families)
-    .map(([name, family]) => {
-      const { type, help } = family;
-      const lines = sampleNames(name, family).flatMap((sampleName) =>
-        (byName.get(sampleName) ?? []).map(formatSample),
-      );
-      const text = type === 'histogram' ? lines : lines.sort();
-      return `# HELP ${name} ${escapeHelp(help)}\n# TYPE ${name} ${type}\n${text.join('')}`;
+    .map(([name, { type, help }]) => {
+      const lines =
+        type === 'histogram'
+          ? groupBySeries(histogramSuffixes.flatMap((end) => named(name + end))).map(formatSample)
+          : named(name).map(formatSample).sort();
+      return `# HELP ${name} ${escapeHelp(help)}\n# TYPE ${name} ${type}\n${lines.join('')}`;
     })
     .join('');
 };

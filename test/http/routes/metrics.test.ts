@@ -49,6 +49,15 @@ test('histogram buckets are cumulative and ordered', () => {
   assert.ok(text.endsWith('h_sum{a="b"} 35.2\nh_count{a="b"} 8\n'));
 });
 
+test('the buckets, sum and count of each series of a histogram are together', () => {
+  const samples = ['x', 'y'].flatMap((a) => new Histogram().samples('h', { a, z: 'last' }));
+  const text = formatMetrics({ h: { type: 'histogram', help: 'x' } }, samples);
+  const runs = [...text.matchAll(/^h_(\w+)\{a="(.)"/gm)]
+    .map(([, kind, a]) => `${a} ${kind}`)
+    .filter((line, at, lines) => line !== lines[at - 1]);
+  assert.deepEqual(runs, ['x bucket', 'x sum', 'x count', 'y bucket', 'y sum', 'y count']);
+});
+
 test('names follow the conventions: a prefix, base units, counters end in _total', () => {
   for (const [name, { type }] of Object.entries(families)) {
     assert.match(name, /^stockade_[a-z_]+$/);

@@ -12,7 +12,12 @@ import {
   targetsMax,
   valueAt,
 } from './discovery.ts';
-import { requestStore, type StoreAccess, type StoreRequest } from './json-request.ts';
+import {
+  describeResponse,
+  requestStore,
+  type StoreAccess,
+  type StoreRequest,
+} from './json-request.ts';
 
 export interface ConsulSettings extends Registration {
   readonly access: StoreAccess;
@@ -107,7 +112,7 @@ export class ConsulDiscovery implements Discovery {
     });
     const isNotFound = response.status === 404;
     if (response.status === 200 || isNotFound) return response;
-    throw new Error(`Consul rejected ${path}: ${response.status} ${response.text.slice(0, 200)}`);
+    throw new Error(`Consul rejected ${path}: ${describeResponse(response)}`);
   }
 }
 

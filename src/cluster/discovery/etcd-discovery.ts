@@ -14,7 +14,7 @@ import {
   toBase64,
   valueAt,
 } from './discovery.ts';
-import { requestStore, type StoreAccess } from './json-request.ts';
+import { describeResponse, requestStore, type StoreAccess } from './json-request.ts';
 
 export interface EtcdSettings extends Registration {
   readonly access: StoreAccess;
@@ -80,25 +80,29 @@ export class EtcdDiscovery implements Discovery {
     this.#lease = lease;
   }
 
-  /** Sends a request. If the auth token has expired, authenticates and retries once. */
+  /**
+   * Sends a request, and after any error once more with a new token. The status and the text for a
+   * token that has expired, or predates a change of a role, depend on the version of etcd.
+   */
   async #request(path: string, body: Record<string, unknown>): Promise<unknown> {
-    if (this.#settings.user !== '' && this.#token === '') await this.#authenticate();
+    const hadToken = this.#token !== '';
+    if (this.#settings.user !== '' && !hadToken) await this.#authenticate();
     const response = await this.#send(path, body);
     if (response.status === 200) return JSON.parse(response.text);
-    const expired = response.status === 401 || /invalid auth token/.test(response.text);
-    if (!expired || this.#settings.user === '') throw requestError(path, response);
-    await this.#authenticate();
-    const retryResponse = await this.#send(path, body);
-    if (retryResponse.status !== 200) throw requestError(path, retryResponse);
-    return JSON.parse(retryResponse.text);
+    if (!hadToken) throw new Error(`etcd rejected ${path}: ${describeResponse(response)}`);
+    this.#token = '';
+    return this.#request(path, body);
   }
 
   async #authenticate(): Promise<void> {
     const { user, password } = this.#settings;
-    this.#token = '';
     const response = await this.#send('/v3/auth/authenticate', { name: user, password });
     const token = response.status === 200 ? valueAt(JSON.parse(response.text), 'token') : undefined;
-    if (typeof token !== 'string') throw new Error(`etcd authentication failed for user ${user}`);
+    if (typeof token !== 'string') {
+      // A response that is not an error could hold a token under another name.
+      const reason = response.status === 200 ? 'it sent no token' : describeResponse(response);
+      throw new Error(`etcd authentication failed for user ${user}: ${reason}`);
+    }
     this.#token = token;
   }
 
@@ -108,7 +112,3 @@ export class EtcdDiscovery implements Discovery {
     return requestStore(access, { method: 'POST', path, headers, body: JSON.stringify(body) });
   }
 }
-
-/** Safe to log: etcd's errors may contain keys, but not values or passwords. */
-const requestError = (path: string, { status, text }: { status: number; text: string }): Error =>
-  new Error(`etcd rejected ${path}: ${status} ${text.slice(0, 200)}`);

@@ -27,7 +27,6 @@ export interface StoreRequest {
   readonly body?: string;
 }
 
-/** A response with a status below 500. */
 export interface StoreResponse {
   readonly status: number;
   readonly text: string;
@@ -39,7 +38,8 @@ const rounds = 2;
 const pauseMs = 250;
 
 /**
- * Returns the first response.
+ * Returns the first response with a status below 500, or else the last one, which has the reason.
+ *
  * @throws Error with the last failure if no endpoint responded
  */
 export const requestStore = async (
@@ -47,20 +47,26 @@ export const requestStore = async (
   request: StoreRequest,
 ): Promise<StoreResponse> => {
   let reason = 'no endpoint is set';
+  let failed: StoreResponse | undefined;
   for (let round = 0; round < rounds; round++) {
     if (round > 0) await new Promise((resolve) => setTimeout(resolve, pauseMs));
     for (const endpoint of access.endpoints) {
       try {
         const response = await sendRequest(endpoint, access, request);
         if (response.status < 500) return response;
-        reason = `${endpoint} returned ${response.status}`;
+        failed = response;
       } catch (error) {
         reason = `${endpoint}: ${messageOf(error)}`;
       }
     }
   }
-  throw new Error(reason);
+  if (failed === undefined) throw new Error(reason);
+  return failed;
 };
+
+/** The status and the store's own words. Those may contain keys, but not values or passwords. */
+export const describeResponse = ({ status, text }: StoreResponse): string =>
+  `${status} ${text.trim().slice(0, 300)}`;
 
 const sendRequest = async (
   endpoint: string,

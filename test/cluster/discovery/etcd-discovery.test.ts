@@ -1,6 +1,9 @@
 // Discovery against a real etcd with TLS and authentication.
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { after, before, test } from 'node:test';
 import { clusterIdFromBytes } from '#base/identity/names.ts';
 import type { Discovery } from '#cluster/discovery/discovery.ts';
@@ -16,10 +19,11 @@ const password = 'correct horse battery staple';
 let etcd: EtcdServer;
 let access: StoreAccess;
 
-const post = async (path: string, body: unknown): Promise<void> => {
-  const request = { method: 'POST', path, headers: {}, body: JSON.stringify(body) } as const;
+const post = async (path: string, body: unknown, headers = {}): Promise<string> => {
+  const request = { method: 'POST', path, headers, body: JSON.stringify(body) } as const;
   const { status, text } = await requestStore(access, request);
   assert.equal(status, 200, text);
+  return text;
 };
 
 before(async () => {
@@ -73,6 +77,27 @@ test('a lost lease is replaced', needsEtcd, async () => {
   await node.close();
 });
 
+test('a token from before a change of a role is replaced', needsEtcd, async () => {
+  const node = createDiscovery('n4');
+  await discoverAddresses(node);
+  const { token } = JSON.parse(await post('/v3/auth/authenticate', { name: 'root', password }));
+  await post('/v3/auth/role/add', { name: 'another' }, { authorization: token });
+  assert.deepEqual(await discoverAddresses(node), ['192.0.2.4:4002']);
+  await node.close();
+});
+
+test("an error with status 500 has the store's own text", async (t) => {
+  const server = createServer((_request, response) => response.writeHead(500).end('no leader'));
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close());
+  const endpoints = [`http://127.0.0.1:${(server.address() as AddressInfo).port}`];
+  const settings = { prefix: 'p', name: 'n1', address: '192.0.2.1:4002', access: { endpoints } };
+  for (const user of ['', 'root']) {
+    const discovery = new EtcdDiscovery({ ...settings, user, password });
+    await assert.rejects(discovery.targets(), /: 500 no leader$/);
+  }
+});
+
 test('the bootstrap key is written once in etcd and later claims read it', needsEtcd, async () => {
   assert.equal(await createDiscovery('n1').claim('one'), 'one');
   assert.equal(await createDiscovery('n1').claim('one'), 'one');
@@ -85,7 +110,7 @@ test(
   async () => {
     await assert.rejects(
       createDiscovery('n1', 'wrong').targets(),
-      /etcd authentication failed for user root/,
+      /etcd authentication failed for user root: .*invalid user ID or password/,
     );
     const cluster = clusterIdFromBytes(Buffer.alloc(16, 8));
     const ca = createAuthority({ kind: 'client', cluster }).certificate;

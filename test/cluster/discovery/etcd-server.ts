@@ -1,6 +1,7 @@
-// Runs a single-member etcd on loopback, with TLS on its client port.
+// Runs a single-member etcd on loopback, with TLS on its client port, and JWTs as tokens.
 
 import { type ChildProcess, spawn } from 'node:child_process';
+import { generateKeyPairSync } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { request } from 'node:https';
 import { createServer } from 'node:net';
@@ -43,6 +44,8 @@ export class EtcdServer {
     };
     const ca = file('ca.crt', authority.certificate);
     const [certificate, key] = [file('etcd.crt', pair.certificate), file('etcd.key', pair.key)];
+    const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+    const signingKey = file('jwt.key', String(privateKey.export({ type: 'sec1', format: 'pem' })));
     const url = `https://127.0.0.1:${await freePort()}`;
     const peers = `http://127.0.0.1:${await freePort()}`;
     const args = [
@@ -64,6 +67,8 @@ export class EtcdServer {
       certificate,
       '--key-file',
       key,
+      '--auth-token',
+      `jwt,priv-key=${signingKey},sign-method=ES256`,
     ];
     const child = spawn('etcd', args, { stdio: 'ignore', env: { PATH: process.env['PATH'] } });
     const etcd = new EtcdServer(directory, url, ca, child);

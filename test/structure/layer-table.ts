@@ -145,7 +145,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'pino', only: ['base/telemetry/'] },
   { module: 'msgpackr/pack', only: ['base/ipc/message-codec.ts'] },
   { module: 'protobufjs/light.js', only: ['protocol/protobuf.ts'] },
-  { module: '@aws-sdk/', only: ['backup/store/s3-store.ts'] },
+  { module: '@aws-sdk/', only: ['backup/store/s3-store.ts', 'backup/store/s3-errors.ts'] },
   { module: 'ipaddr.js', only: ['base/io/addresses.ts'] },
   { module: 'js-yaml', only: ['base/io/yaml-text.ts'] },
   // The browser's packages.

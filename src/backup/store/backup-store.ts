@@ -30,8 +30,16 @@ export interface BackupStore {
   readonly description: string;
   /** Lists all objects, including unrelated ones, in no particular order. */
   list(attemptPage?: Attempt): Promise<readonly StoredObject[]>;
-  /** Creates or replaces an object. `onProgress` receives the total bytes uploaded so far. */
-  put(name: string, source: UploadSource, onProgress?: (bytes: number) => void): Promise<void>;
+  /**
+   * Creates or replaces an object. `onProgress` receives the total bytes uploaded so far, and
+   * `attempt` makes each request of the upload.
+   */
+  put(
+    name: string,
+    source: UploadSource,
+    onProgress?: (bytes: number) => void,
+    attempt?: Attempt,
+  ): Promise<void>;
   /** Streams an object. A truncated transfer is an error. */
   get(name: string, range?: ByteRange): AsyncIterable<Buffer>;
   /** Deletes an object. Succeeds if it does not exist. */

@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '#base/errors.ts';
 import { backoffMs } from '#base/io/timers.ts';
-import type { BackupStore, ByteRange, StoredObject } from './backup-store.ts';
+import type { BackupStore, ByteRange, StoredObject, UploadSource } from './backup-store.ts';
 import { failureOf } from './store-error.ts';
 
 const retry = { firstMs: 250, maxMs: 8000 };
@@ -45,8 +45,9 @@ export class PatientStore implements BackupStore {
     return this.#store.list((readPage) => this.#repeat(readPage));
   }
 
-  put(...parameters: Parameters<BackupStore['put']>): Promise<void> {
-    return this.#repeat(() => this.#store.put(...parameters));
+  /** Likewise repeats single parts, so none that the store has accepted is sent again. */
+  put(name: string, source: UploadSource, onProgress?: (bytes: number) => void): Promise<void> {
+    return this.#store.put(name, source, onProgress, (request) => this.#repeat(request));
   }
 
   async *get(name: string, range: ByteRange = {}): AsyncGenerator<Buffer> {

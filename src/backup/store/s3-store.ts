@@ -4,10 +4,12 @@ import { hash } from 'node:crypto';
 import type { ProxyEnv } from 'node:http';
 import { Agent } from 'node:https';
 import { Readable } from 'node:stream';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { type CompletedPart, S3, S3ServiceException } from '@aws-sdk/client-s3';
+import { type CompletedPart, type CompleteMultipartUploadRequest, S3 } from '@aws-sdk/client-s3';
 import { defaultProvider } from '@aws-sdk/credential-provider-node';
 import { CodedError } from '#base/errors.ts';
+import { backoffMs } from '#base/io/timers.ts';
 import { jobChainBytes, withBoundedContext } from '#security/tls/secure-context.ts';
 import {
   type Attempt,
@@ -18,7 +20,8 @@ import {
   type StoredObject,
   type UploadSource,
 } from './backup-store.ts';
-import { failureOf, StoreError, type StoreFailure } from './store-error.ts';
+import { detailsOf, storeError } from './s3-errors.ts';
+import { failureOf, StoreError } from './store-error.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -30,11 +33,24 @@ const partBytesMax = 64 * mib;
 const partsMax = 10_000;
 /** Limit on XML responses, which the SDK buffers. */
 const responseBytesMax = 2 * mib;
-const idleTimeoutMs = 30_000;
 /** Enough for the largest part at 1 Mbit/s. */
 const requestTimeoutMs = 10 * 60_000;
 const attemptsMax = 4;
+const completionRetry = { firstMs: 250, maxMs: 15_000 };
+/** After no response, or one with these statuses, the store may still be working on a request. */
+const unknownOutcomes = [0, 500, 502, 504];
 const coldClasses: ReadonlySet<string | undefined> = new Set(['GLACIER', 'DEEP_ARCHIVE']);
+
+/** For how long the store may be silent. */
+interface Silence {
+  readonly usualMs: number;
+  /** While it joins the parts of an upload, which takes minutes at Google and with Ceph. */
+  readonly completionMs: number;
+}
+
+const defaultSilence: Silence = { usualMs: 30_000, completionMs: requestTimeoutMs };
+
+const attemptOnce: Attempt = (request) => request();
 
 /** The smallest part size that keeps a file within S3's limit on the number of parts. */
 export const choosePartBytes = (bytes: number): number =>
@@ -44,6 +60,8 @@ export class S3Store implements BackupStore {
   readonly description: string;
   readonly #settings: S3Settings;
   readonly #signal: AbortSignal;
+  readonly #environment: Environment;
+  readonly #silence: Silence;
   readonly #s3: S3;
 
   /**
@@ -51,21 +69,32 @@ export class S3Store implements BackupStore {
    *
    * @throws CodedError `config_invalid` if the proxy in `environment` is invalid
    */
-  constructor(settings: S3Settings, signal: AbortSignal, environment: Environment = {}) {
+  constructor(
+    settings: S3Settings,
+    signal: AbortSignal,
+    environment: Environment = {},
+    silence = defaultSilence,
+  ) {
     this.description = describeStore(settings);
     this.#settings = settings;
     this.#signal = signal;
-    this.#s3 = createClient(settings, environment);
+    this.#environment = environment;
+    this.#silence = silence;
+    this.#s3 = createClient(settings, environment, silence.usualMs);
   }
 
-  async list(attemptPage: Attempt = (request) => request()): Promise<readonly StoredObject[]> {
+  list(attemptPage = attemptOnce): Promise<readonly StoredObject[]> {
+    return this.#list('', attemptPage);
+  }
+
+  async #list(namePrefix: string, attemptPage: Attempt): Promise<readonly StoredObject[]> {
     const { bucket, prefix } = this.#settings;
     const objects: StoredObject[] = [];
     const usedTokens = new Set<string | undefined>();
     let token: string | undefined;
     while (!usedTokens.has(token)) {
       usedTokens.add(token);
-      const input = { Bucket: bucket, Prefix: prefix, ContinuationToken: token };
+      const input = { Bucket: bucket, Prefix: prefix + namePrefix, ContinuationToken: token };
       const page = await attemptPage(() =>
         this.#call((options) => this.#s3.listObjectsV2(input, options)),
       );
@@ -88,13 +117,14 @@ export class S3Store implements BackupStore {
     name: string,
     source: UploadSource,
     onProgress?: (bytes: number) => void,
+    attempt = attemptOnce,
   ): Promise<void> {
     if (source.bytes > partBytesMin) {
-      await this.#putMultipart(name, source, onProgress);
+      await this.#putMultipart(name, source, attempt, onProgress);
       return;
     }
     const input = { ...this.#locate(name), ...readPart(source, 0, source.bytes) };
-    await this.#call((options) => this.#s3.putObject(input, options));
+    await attempt(() => this.#call((options) => this.#s3.putObject(input, options)));
     onProgress?.(source.bytes);
   }
 
@@ -116,7 +146,13 @@ export class S3Store implements BackupStore {
   }
 
   async remove(name: string): Promise<void> {
-    await this.#call((options) => this.#s3.deleteObject(this.#locate(name), options));
+    await this.#call((options) =>
+      this.#s3.deleteObject(this.#locate(name), options).catch((cause: unknown) => {
+        // Unlike AWS, Google's store reports an object that is already gone.
+        const { code, status } = detailsOf(cause);
+        if (status !== 404 || code === 'NoSuchBucket') throw cause;
+      }),
+    );
   }
 
   close(): void {
@@ -126,10 +162,13 @@ export class S3Store implements BackupStore {
   async #putMultipart(
     name: string,
     source: UploadSource,
+    attempt: Attempt,
     onProgress?: (bytes: number) => void,
   ): Promise<void> {
     const object = this.#locate(name);
-    const created = await this.#call((options) => this.#s3.createMultipartUpload(object, options));
+    const created = await attempt(() =>
+      this.#call((options) => this.#s3.createMultipartUpload(object, options)),
+    );
     const upload = { ...object, UploadId: created.UploadId };
     try {
       const parts: CompletedPart[] = [];
@@ -140,18 +179,71 @@ export class S3Store implements BackupStore {
           PartNumber: parts.length + 1,
           ...readPart(source, offset, partBytes),
         };
-        const response = await this.#call((options) => this.#s3.uploadPart(part, options));
+        const response = await attempt(() =>
+          this.#call((options) => this.#s3.uploadPart(part, options)),
+        );
         parts.push({ PartNumber: part.PartNumber, ETag: response.ETag });
         onProgress?.(offset + part.Body.length);
       }
       const input = { ...upload, MultipartUpload: { Parts: parts } };
-      await this.#call((options) => this.#s3.completeMultipartUpload(input, options));
+      await this.#complete({ name, bytes: source.bytes }, input, attempt);
     } catch (error) {
       // Abandoned parts are billed, so abort the upload even after cancellation.
-      const abortSignal = AbortSignal.timeout(idleTimeoutMs);
+      const abortSignal = AbortSignal.timeout(this.#silence.usualMs);
       await this.#s3.abortMultipartUpload(upload, { abortSignal }).catch(() => undefined);
       throw error;
     }
+  }
+
+  /**
+   * Has the store join the parts. If the response is lost, that work goes on, and the store refuses
+   * a repeat both meanwhile and afterwards. Then only the object itself shows success.
+   */
+  #complete(
+    object: StoredObject,
+    input: CompleteMultipartUploadRequest,
+    attempt: Attempt,
+  ): Promise<void> {
+    const { completionMs } = this.#silence;
+    let requests = 0;
+    let waitUntilMs: number | undefined;
+    const send = async (options: { abortSignal: AbortSignal }): Promise<void> => {
+      // The SDK has one idle timeout for all requests of a client.
+      const client = createClient(this.#settings, this.#environment, completionMs);
+      try {
+        await client.completeMultipartUpload(input, options);
+      } catch (cause) {
+        const { status, attempts } = detailsOf(cause);
+        requests += attempts;
+        if (unknownOutcomes.includes(status) || (status === 404 && requests > 1))
+          waitUntilMs ??= performance.now() + completionMs;
+        throw cause;
+      } finally {
+        client.destroy();
+      }
+    };
+    return attempt(async () => {
+      for (let failures = 1; ; failures++) {
+        try {
+          return await this.#call(send);
+        } catch (error) {
+          if (waitUntilMs === undefined || this.#signal.aborted) throw error;
+          if (await this.#isListed(object)) return;
+          if (performance.now() >= waitUntilMs) throw error;
+        }
+        // After a cancellation, the next request fails with a coded error.
+        const signal = this.#signal;
+        await sleep(backoffMs(completionRetry, failures), undefined, { signal }).catch(
+          () => undefined,
+        );
+      }
+    });
+  }
+
+  /** False also if the store cannot tell now. */
+  async #isListed({ name, bytes }: StoredObject): Promise<boolean> {
+    const listed = await this.#list(name, attemptOnce).catch(() => []);
+    return listed.some((object) => object.name === name && object.bytes === bytes);
   }
 
   #locate(name: string) {
@@ -205,7 +297,7 @@ const proxyEnvOf = (environment: Environment): ProxyEnv => {
   return { HTTPS_PROXY: url.href, NO_PROXY: hosts.flatMap((host) => [host, `.${host}`]).join() };
 };
 
-const createClient = (settings: S3Settings, environment: Environment): S3 => {
+const createClient = (settings: S3Settings, environment: Environment, idleMs: number): S3 => {
   const { endpoint, region, pathStyle, ca, credentials } = settings;
   const proxyEnv = proxyEnvOf(environment);
   const client = new S3({
@@ -229,8 +321,8 @@ const createClient = (settings: S3Settings, environment: Environment): S3 => {
         proxyEnv,
         ...withBoundedContext({ minVersion: 'TLSv1.2', ca }, jobChainBytes),
       }),
-      connectionTimeout: idleTimeoutMs,
-      socketTimeout: idleTimeoutMs,
+      connectionTimeout: defaultSilence.usualMs,
+      socketTimeout: idleMs,
       requestTimeout: requestTimeoutMs,
       throwOnRequestTimeout: true,
     },
@@ -280,53 +372,5 @@ const readPart = (source: UploadSource, offset: number, bytes: number) => {
   }
   throw new CodedError('storage_failed', 'the local backup file is truncated', {
     hint: 'Check the disk.',
-  });
-};
-
-const hints: readonly (readonly [errorCode: RegExp, hint: string])[] = [
-  [
-    /CredentialsProvider/,
-    'Set "accessKeyId" and "secretAccessKey" in the store file, or provide AWS credentials through the environment, a profile or an IAM role.',
-  ],
-  [/RequestTimeTooSkewed/, "Synchronize this machine's clock."],
-  [/SignatureDoesNotMatch/, 'Check "secretAccessKey" and "region" in the store file.'],
-  [/InvalidAccessKeyId/, 'Check "accessKeyId" in the store file.'],
-  [/AccessDenied/, 'Allow the credentials to list, read, write and delete under the prefix.'],
-  [/ExpiredToken/, 'Renew the credentials. A node reads their file again by itself.'],
-  [
-    /InvalidObjectState/,
-    'Bring the object back from cold storage, and let no lifecycle rule move objects there.',
-  ],
-  [/SlowDown/, 'The store limits the rate of requests. Try again later.'],
-  [/NoSuchBucket/, 'Create the bucket first.'],
-  [/Redirect|AuthorizationHeader/, 'Set the endpoint and region to those of the bucket.'],
-  [/ERR_PROXY/, 'Check HTTPS_PROXY, or add the host of the store to NO_PROXY.'],
-  [/CERT|SELF_SIGNED|UNABLE_TO_/, 'Set "ca" in the store file to the CA of the endpoint.'],
-];
-
-const busyCodes = /SlowDown|Throttl|TooManyRequests|RequestLimitExceeded|RequestTimeout/;
-const connectionCodes =
-  /^(?:ECONN\w+|EPIPE|ETIMEDOUT|E(?:HOST|NET)(?:UNREACH|DOWN)|EAI_AGAIN|ENOTFOUND|TimeoutError)$/;
-
-/** `status` is that of the HTTP response, or 0 without one. */
-const failureFrom = (code: string, status: number): StoreFailure => {
-  if (connectionCodes.test(code)) return 'disconnected';
-  if (busyCodes.test(code) || [408, 429, 500, 502, 503, 504].includes(status)) return 'busy';
-  return status >= 400 && status < 500 && status !== 404 ? 'refused' : 'other';
-};
-
-/** The SDK's error is not attached as the cause: it can quote the request and its session token. */
-const storeError = (store: string, cause: unknown): CodedError => {
-  // The page of a proxy is no S3ServiceException, but its error has the metadata too.
-  const error: NodeJS.ErrnoException & Partial<Pick<S3ServiceException, '$metadata'>> =
-    cause instanceof Error ? cause : new Error(String(cause));
-  const code = error.code ?? error.name;
-  const status =
-    cause instanceof S3ServiceException ? `HTTP ${cause.$metadata.httpStatusCode}, ` : '';
-  const detail = error.message.replace(/\n.*/s, '').slice(0, 300);
-  const hint = hints.find(([pattern]) => pattern.test(code))?.[1];
-  const failure = failureFrom(code, error.$metadata?.httpStatusCode ?? 0);
-  return new StoreError(failure, `request to ${store} failed: ${status}${code}: ${detail}`, {
-    hint: hint ?? 'Check that the store is running and that "endpoint" is correct.',
   });
 };

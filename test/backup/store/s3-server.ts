@@ -110,6 +110,8 @@ export class S3Server {
   endpoint = '';
   /** Selects the fault to inject into a request, if any. */
   fault: (request: RecordedRequest) => Fault | undefined = () => undefined;
+  /** The response to a request without a fault is not begun before this has resolved. */
+  delay: (request: RecordedRequest) => Promise<unknown> | undefined = () => undefined;
   /** Replaces the response to every listing. */
   listing: string | undefined;
   /** The keys that are listed with the storage class `GLACIER`. */
@@ -194,6 +196,7 @@ export class S3Server {
       request.socket.destroy();
       return;
     }
+    if (fault === undefined) await this.delay(recorded);
     try {
       if (typeof fault === 'object') throw new S3Error(fault.status, fault.code);
       this.#authenticate(request, body);

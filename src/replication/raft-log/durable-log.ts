@@ -77,8 +77,9 @@ export interface DurableLog {
    */
   seal(): Promise<LogIndex>;
   /**
-   * Has the thread look for deleted segments, and returns the path of one that the previous look
-   * found. The thread does not fail on such a file, but writes nothing more once it has needed it.
+   * Has the thread look for deleted, replaced or truncated segments, and returns the path of one
+   * that the previous look found. The thread does not fail on such a file, but writes nothing more
+   * once it has needed it.
    */
   findMissingFile(): string | undefined;
   /** Pauses or resumes writing, to leave the remaining disk space to the database. */

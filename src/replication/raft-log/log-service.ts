@@ -32,7 +32,7 @@ export class LogService {
   /** Set while a batch waits for disk space. The main thread sends no other batch meanwhile. */
   #cancelRetry: (() => void) | undefined;
   #preparing = false;
-  /** A deleted file that the log has needed. Nothing is written afterwards. */
+  /** A deleted or replaced file that the log has needed. Nothing is written afterwards. */
   #missingFile: string | undefined;
 
   /** Opens the log and sends `opened`, or `failed`. */
@@ -134,12 +134,13 @@ export class LogService {
   }
 
   /**
-   * Stops writing if an open log has failed on a deleted file, and then returns a coded error. The
-   * node must keep running, because it may hold the only copy of the data.
+   * Stops writing if an open log has failed on a deleted or replaced file, and then returns a coded
+   * error. The node must keep running, because it may hold the only copy of the data.
    */
   #noteMissingFile(error: unknown): CodedError | undefined {
-    if (this.#log === undefined || systemErrorCode(error) !== 'ENOENT') return undefined;
-    this.#missingFile ??= (error as NodeJS.ErrnoException).path ?? 'a file of the log';
+    const path = this.#log && missingFileOf(this.#log, error);
+    if (path === undefined) return undefined;
+    this.#missingFile ??= path;
     this.#cancelRetry?.();
     this.#send({ kind: 'checked', path: this.#missingFile }, []);
     return missingFileError(this.#missingFile);
@@ -179,6 +180,18 @@ export class LogService {
     log?.close();
   }
 }
+
+/** The missing file that explains an error. Its replacement may be corrupt or another user's. */
+const missingFileOf = (log: SegmentedLog, error: unknown): string | undefined => {
+  if (systemErrorCode(error) === 'ENOENT')
+    return (error as NodeJS.ErrnoException).path ?? 'a file of the log';
+  try {
+    return log.findMissingFile();
+  } catch {
+    // The first error says more about a broken disk.
+    return undefined;
+  }
+};
 
 const missingFileError = (path: string): CodedError =>
   new CodedError('data_directory_foreign', `${path} is missing`);

@@ -16,7 +16,7 @@ import { spareThresholdFraction } from './limits.ts';
 import { decodeBatch } from './log-record.ts';
 import { emptyLogState, LogState } from './log-state.ts';
 import { EntryReader } from './read-entries.ts';
-import { type RecoveredSegments, recoverSegments } from './recover-log.ts';
+import { logDamagedError, type RecoveredSegments, recoverSegments } from './recover-log.ts';
 import { SegmentReader, segmentNameOf } from './segment-file.ts';
 import { encodeSegmentHeader, saltBytes, segmentHeaderBytes } from './segment-header.ts';
 import { PositionIndex, type Segment, SegmentList } from './segment-list.ts';
@@ -130,12 +130,27 @@ export class SegmentedLog {
     return this.#state.terms.lastIndex;
   }
 
-  /** The path of a segment that has been deleted, if any. Throws file system errors. */
+  /** The path of a segment that was deleted, replaced or cut, if any. Throws file system errors. */
   findMissingFile(): string | undefined {
-    return this.#segments
-      .from(0)
-      .map(({ number }) => join(this.#options.directory, segmentNameOf(number)))
-      .find((path) => this.#effects.files.status(path) === undefined);
+    const missing = this.#segments.from(0).find((segment) => !this.#isInPlace(segment));
+    return missing && this.#pathOf(missing);
+  }
+
+  /** A copy of a finished segment is as good as the original, but one of the active one is not. */
+  #isInPlace(segment: Segment): boolean {
+    const status = this.#effects.files.status(this.#pathOf(segment));
+    if (status === undefined || status.bytes < segment.bytes) return false;
+    return segment !== this.#active.segment || status.inode === this.#active.file.status().inode;
+  }
+
+  /** For the steps after which `findMissingFile` could no longer tell. */
+  #requireInPlace(segment: Segment): void {
+    if (!this.#isInPlace(segment))
+      throw logDamagedError(this.#pathOf(segment), 'it was deleted, replaced or truncated');
+  }
+
+  #pathOf({ number }: Segment): string {
+    return join(this.#options.directory, segmentNameOf(number));
   }
 
   /** Whether `prepare` or `reclaimSpace` has anything to do. */
@@ -215,6 +230,7 @@ export class SegmentedLog {
 
   #rotate(frameBytes: number): void {
     const previous = this.#active;
+    this.#requireInPlace(previous.segment);
     this.#active = this.#startSegment(frameBytes);
     previous.file.close();
   }
@@ -262,8 +278,7 @@ export class SegmentedLog {
   #reopenLastSegment(existing: RecoveredSegments): ActiveSegment {
     const segment = this.#segments.last;
     invariant(segment !== undefined, 'a recovered log has a segment');
-    const path = join(this.#options.directory, segmentNameOf(segment.number));
-    const file = this.#effects.files.open(path, 'write');
+    const file = this.#effects.files.open(this.#pathOf(segment), 'write');
     if (existing.lastFrame !== undefined) {
       // Rewrite the last frame, which may exist only in the page cache. If the previous run's sync
       // failed, a sync alone would succeed without writing it.
@@ -287,7 +302,8 @@ export class SegmentedLog {
     for (;;) {
       const oldest = this.#segments.oldestWithin(index);
       if (oldest === undefined) return;
-      const path = join(directory, segmentNameOf(oldest.segment.number));
+      this.#requireInPlace(oldest.segment);
+      const path = this.#pathOf(oldest.segment);
       const isSealed = oldest.segment.number <= this.#sealedNumber;
       if (!isSealed && oldest.segment.bytes === segmentBytes && this.#spares.hasCapacity)
         this.#spares.reuse(path);

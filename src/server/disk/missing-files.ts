@@ -1,8 +1,8 @@
-// Notices that the database or the log of a running node has been deleted. Open files outlive their
-// names, so writes would go on succeeding, and be lost when the node stops.
+// Notices that the database or the log of a running node has been deleted, replaced or emptied.
+// Open files outlive their names, so writes would go on succeeding, and be lost at the next stop.
 
 import { join } from 'node:path';
-import type { FileSystem } from '#base/io/file-system.ts';
+import type { FileStatus, FileSystem } from '#base/io/file-system.ts';
 import type { Alarms } from '#base/telemetry/alarms.ts';
 import { generationsDirectory, pathsOf, readCurrent } from '#db/storage/database-files.ts';
 import { hasOtherGenerations } from '#db/storage/generations.ts';
@@ -25,6 +25,8 @@ export class MissingFiles {
   readonly #options: MissingFilesOptions;
   /** What the previous poll missed. */
   #suspected: readonly string[] = [];
+  /** The database file that a writer was first seen with. */
+  #opened: { readonly path: string; readonly pid: number; readonly status: FileStatus } | undefined;
 
   constructor(options: MissingFilesOptions) {
     this.#options = options;
@@ -52,13 +54,25 @@ export class MissingFiles {
     try {
       if (isMissing(join(directory, 'CURRENT'))) return join(directory, 'CURRENT');
       const { database, writeAheadLog } = pathsOf(directory, readCurrent(directory, files));
-      if (isMissing(database)) return database;
+      if (!this.#isInPlace(database)) return database;
       // The writer creates the WAL when it opens a generation, and only then removes the old one.
       const isOpen = supervisor.pid !== 0 && !hasOtherGenerations(this.#options.directory, files);
       if (isOpen && isMissing(writeAheadLog)) return writeAheadLog;
     } catch {
-      // Only a missing name counts. The writer reports a disk that fails in other ways.
+      // Only a missing file counts. The writer reports a disk that fails in other ways.
     }
     return undefined;
+  }
+
+  /** A new database file always gets a new path, and SQLite never empties one. */
+  #isInPlace(path: string): boolean {
+    const { pid } = this.#options.supervisor;
+    const status = this.#options.files.status(path);
+    if (status === undefined) return false;
+    const opened = this.#opened;
+    if (opened?.path === path && opened.pid === pid)
+      return status.inode === opened.status.inode && status.bytes > 0;
+    this.#opened = pid !== 0 && status.bytes > 0 ? { path, pid, status } : undefined;
+    return true;
   }
 }

@@ -1,6 +1,14 @@
 // "Files were deleted" in docs/guides/recovery.md: a cleaner removes files of running nodes.
 import assert from 'node:assert/strict';
-import { copyFileSync, globSync, readdirSync, readlinkSync, rmSync } from 'node:fs';
+import {
+  copyFileSync,
+  globSync,
+  readdirSync,
+  readlinkSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { type TestContext, test } from 'node:test';
@@ -143,6 +151,18 @@ for (const count of [1, 3]) {
     assert.notEqual(saved.prepare('SELECT a FROM t').get(), undefined);
   });
 }
+
+test('a backup saves every acknowledged write if logrotate has replaced the log', async (t) => {
+  const cluster = await startEmpty(t, 1);
+  for (const path of globSync(join(cluster.node(0).data, patterns.log))) {
+    renameSync(path, `${path}.1`);
+    writeFileSync(path, '');
+  }
+  const written = await writeUntilRefused(cluster, 0);
+  await waitForAlarm(cluster, 0);
+  using saved = new DatabaseSync(await saveData(cluster, 0));
+  assert.deepEqual(Object.values(saved.prepare(rowsThrough(written)).get() ?? {}), [written]);
+});
 
 const needsProc = requiresThat(process.platform === 'linux', 'only Linux has /proc');
 

@@ -1,6 +1,15 @@
 // The log in its thread, on a real disk.
 import assert from 'node:assert/strict';
-import { chmodSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  copyFileSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { CodedError } from '#base/errors.ts';
@@ -249,3 +258,36 @@ test('a deleted segment is reported, and ends the writing without a failure', as
   await close();
   assert.equal(durable.at(-1), 6);
 });
+
+const rotations: Readonly<Record<string, (path: string) => void>> = {
+  'renamed and created again': (path) => {
+    renameSync(path, `${path}.1`);
+    writeFileSync(path, '');
+  },
+  emptied: (path) => writeFileSync(path, ''),
+  'replaced by a copy': (path) => {
+    renameSync(path, `${path}.1`);
+    copyFileSync(`${path}.1`, path);
+  },
+};
+
+for (const [name, rotate] of Object.entries(rotations)) {
+  test(`a segment that is ${name} counts as deleted`, async (context) => {
+    const directory = temporaryDirectory(context);
+    const { log, durable, waitForDurable, close } = await openLog(context, {
+      directory,
+      ...settings,
+    });
+    log.append(1, appendOf({ entries: [entryAt(1, 1, Buffer.alloc(100))] }));
+    await waitForDurable(1);
+    const path = join(directory, readdirSync(directory).find((one) => /log$/.test(one)) ?? '');
+    rotate(path);
+    assert.equal(await eventually('it is missed', async () => log.findMissingFile()), path);
+    if (name !== 'replaced by a copy')
+      await assert.rejects(log.read(logIndex(1), 1), isMissingFileError);
+    await assert.rejects(log.seal(), isMissingFileError);
+    log.append(2, appendOf({ entries: [entryAt(2, 1, Buffer.alloc(100))] }));
+    await close();
+    assert.equal(durable.at(-1), 1);
+  });
+}

@@ -42,6 +42,17 @@ test('the database, its WAL or CURRENT counts as deleted at the second poll with
   }
 });
 
+test('so does a database that is replaced or emptied while its writer runs', (t) => {
+  for (const isReplaced of [true, false]) {
+    const { database, writeAheadLog, pollTwice, raised } = watch(t);
+    for (const path of [database, writeAheadLog]) writeFileSync(path, 'pages');
+    assert.deepEqual(pollTwice(), [false, false]);
+    if (isReplaced) renameSync(database, `${database}.1`);
+    writeFileSync(database, isReplaced ? 'pages' : '');
+    assert.deepEqual([pollTwice(), raised], [[false, true], [database]]);
+  }
+});
+
 test('a file that returns, and a WAL that the writer has not opened, raise nothing', (t) => {
   const { database, writeAheadLog, current, supervisor, missing, pollTwice, raised } = watch(t);
   writeFileSync(writeAheadLog, '');

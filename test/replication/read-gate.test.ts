@@ -38,7 +38,8 @@ test('a restarted leader keeps refusing reads, unless an entry never finishes', 
   const feed = createFeed({ appliedIndex: logIndex(7) });
   const checker = { isStalledForGood: false };
   const raft = { softState: { role: 'leader' }, lastIndex: 9 };
-  const options = { raft, driver: createDriver(), feed, checker };
+  const driver = createDriver({ delayTimeoutNow: () => undefined });
+  const options = { raft, driver, feed, checker };
   const state = new NodeState(options as unknown as NodeStateOptions);
   const gate = new ReadGate();
   const read = (): Promise<string> => {

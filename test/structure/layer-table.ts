@@ -125,6 +125,7 @@ export const moduleRules: readonly ModuleRule[] = [
       'certs-tool/',
       'base/telemetry/log-sink.ts',
       'backup/store/patient-store.ts',
+      'backup/store/s3-store.ts',
     ],
   },
   { module: 'age-encryption', only: ['backup/encryption.ts'] },

@@ -253,7 +253,7 @@ export class DataService {
     const isDefaultRead = request.kind === 'query' && level === 'weak';
     if ((isDefaultRead || request.kind === 'describe') && lacksInherited(backend))
       return awaitInherited(backend, running).then(() => this.#route(running, level));
-    // A transaction that only reads and is rolled back never finds out that its leader was replaced.
+    // A transaction that only reads never finds out that its leader was replaced.
     const beginsToRead = request.kind === 'transaction-open' || request.kind === 'describe';
     if (beginsToRead && isLeader && !hasLease(backend))
       return confirmLeader(backend, running).then(() => runTransactionStep(this.#steps, running));

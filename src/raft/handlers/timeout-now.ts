@@ -10,7 +10,7 @@ export const receiveTimeoutNow = (state: RaftState, message: TimeoutNow): void =
   if (state.role.kind !== 'follower' || !mayCampaign(state)) return;
   const leader = leaderOf(state);
   if (leader !== undefined && leader !== message.from) return;
-  // Only the sender has given up its lease. Skipping terms could depose a later leader that has one.
+  // Only the sender has given up its lease. Skipping terms could depose a later leader with one.
   state.termFloor = undefined;
   startElection(state, true);
 };

@@ -46,7 +46,7 @@ spec:
       annotations:
         kubectl.kubernetes.io/default-container: stockade
         # Restarts the pods when their settings change.
-        checksum/settings: {{ list $.Values.settings $.Values.backups $.Values.clusterDomain | toJson | sha256sum | quote }}
+        checksum/settings: {{ list $.Values.settings (omit $.Values.backups "none") $.Values.clusterDomain | toJson | sha256sum | quote }}
         {{- with $.Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

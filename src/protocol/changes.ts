@@ -11,7 +11,7 @@ export interface ChangesRange {
   readonly bytesMax: number;
 }
 
-/** An event as it is sent: its table ('' for a gap), and the members of its object. */
+/** An event as it is sent: its table ('' for a gap in all tables), and the members of its object. */
 const event = fields({ table: text, head: text, images: text });
 
 /** The events of one entry. Its time is within the range of a Date. */
@@ -35,3 +35,7 @@ export const changesPageSchema = fields({
 export type ReadEvent = Message<typeof event>;
 export type ReadEntry = Message<typeof entry>;
 export type ChangesPage = Message<typeof changesPageSchema>;
+
+/** Such an event passes every filter. The name alone does not tell, because '' is a valid one. */
+export const isGapInAllTables = ({ table, head }: ReadEvent): boolean =>
+  table === '' && head.startsWith('"op":"GAP"');

@@ -4,7 +4,12 @@
 import { backoffMs } from '#base/io/timers.ts';
 import type { WebhookSettings } from '#config/settings.ts';
 import { jsonString } from '#db/sqlite/json-text.ts';
-import type { ChangesPage, ReadEntry, ReadEvent } from '#protocol/changes.ts';
+import {
+  type ChangesPage,
+  isGapInAllTables,
+  type ReadEntry,
+  type ReadEvent,
+} from '#protocol/changes.ts';
 import { readAheadBytesMax, unfinishedBeforeShrinking } from './limits.ts';
 import type { PostFailure } from './webhook-client.ts';
 
@@ -36,9 +41,6 @@ export interface SenderOptions {
   /** Stops the sender before its next request. */
   readonly signal: AbortSignal;
 }
-
-/** Checks the operation, because '' is a valid table name. */
-const isGap = ({ head }: ReadEvent): boolean => head.startsWith('"op":"GAP"');
 
 export class Sender {
   readonly #options: SenderOptions;
@@ -78,7 +80,9 @@ export class Sender {
     const filtered = entries
       .map((entry) => ({
         ...entry,
-        events: entry.events.filter((event) => isGap(event) || this.#filter.test(event.table)),
+        events: entry.events.filter(
+          (event) => isGapInAllTables(event) || this.#filter.test(event.table),
+        ),
       }))
       .filter(({ events }) => events.length > 0);
     const { highWater } = this.#state;

@@ -8,7 +8,7 @@ import { decodeRow, type TableShape } from './table-shapes.ts';
 
 /** A changed row, or a gap. */
 export interface ChangeEvent {
-  /** The table; '' for a gap. */
+  /** The table; '' for a gap in all tables. */
   readonly table: string;
   /** Members of the object without braces: op, table, rowids where there are any. */
   readonly head: string;
@@ -36,6 +36,13 @@ export type GapReason =
 export const gapEvent = (from: number, reason: GapReason): ChangeEvent => ({
   table: '',
   head: `"op":"GAP","from":${from},"error":${jsonString(reason)}`,
+  images: '',
+});
+
+/** Reports that rows of one table have gone or come without events, in the entry `index`. */
+export const tableGapEvent = (index: number, table: string): ChangeEvent => ({
+  table,
+  head: `"op":"GAP","table":${jsonString(table)},"from":${index},"error":"table_replaced"`,
   images: '',
 });
 

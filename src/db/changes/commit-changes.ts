@@ -1,7 +1,7 @@
 // Turns the pages written by each transaction into change events.
 import type { SqlValue } from '#db/sqlite/connection.ts';
 import type { WrittenPages } from '#db/storage/wal-tail.ts';
-import { type ChangeEvent, eventBytes, rowEvent } from './change-event.ts';
+import { type ChangeEvent, eventBytes, rowEvent, tableGapEvent } from './change-event.ts';
 import { entryEventBytesMax, rewrittenValuesMax } from './limits.ts';
 import type { PageReader, PageVersions } from './page-versions.ts';
 import { changedRows, type RowChange } from './row-changes.ts';
@@ -105,11 +105,14 @@ export class CommitReader {
     const existingTables = this.#readRows(writtenPages, next, events);
     const changed = next !== this.#shapes;
     if (changed && existingTables !== undefined) this.#readNewTables(next, existingTables, events);
-    this.#shapes = next;
     const position = positionIn(versions.after, next);
+    const replaced = changed && existingTables ? this.#replacedTables(existingTables) : [];
+    const gaps = replaced.map((name) => tableGapEvent(position.index, name));
+    this.#shapes = next;
     if (changed) for (const { root } of next.tables.values()) this.#map.add(versions.after, root);
     versions.advance();
-    return { position, events: existingTables === undefined ? undefined : events.all };
+    const rows = existingTables === undefined ? undefined : events.all;
+    return { position, events: rows && [...gaps, ...rows] };
   }
 
   #schemaChanged(writtenPages: WrittenPages): boolean {
@@ -151,6 +154,17 @@ export class CommitReader {
     return existingTables;
   }
 
+  /** The names under which rows have gone or come without events, by a DROP or a RENAME. */
+  #replacedTables(existingTables: ReadonlySet<TableShape>): readonly string[] {
+    const successors = new Map(Array.from(existingTables, (table) => [table.root, table.name]));
+    const names = [...this.#shapes.tables.values()].flatMap(({ name, root }) => {
+      const newName = successors.get(root);
+      if (newName === name || rowsOf(this.#versions.before, root).next().done === true) return [];
+      return newName === undefined ? [name] : [name, newName];
+    });
+    return [...new Set(names)].sort();
+  }
+
   /** Reports every row of a newly created table as an insert. */
   #readNewTables(
     next: Shapes,
@@ -189,7 +203,8 @@ function* boundedRows(rows: Iterable<RowChange>): Generator<RowChange> {
   }
 }
 
-function* rowsOf(reader: PageReader, root: number): Generator<RowChange> {
+/** Every row of a table, as an insert. */
+export function* rowsOf(reader: PageReader, root: number): Generator<RowChange> {
   for (const [, page] of walkTree(reader, root)) {
     for (const cell of page.cells()) {
       yield { rowid: rowidOf(cell), before: undefined, after: readPayload(reader, cell) };

@@ -9,8 +9,8 @@ import { querySchema } from '#http/query-parameters.ts';
 
 const lastEventId = Type.String({
   description: 'Sent by a client that reconnects. It takes precedence over from.',
-  title: 'a log index',
-  pattern: '^\\d{0,15}$',
+  title: 'the ID of an event, or a log index',
+  pattern: '^(\\d{1,15}(-[0-9a-z]{1,32})?)?$',
 });
 
 export const changesRoutes: FastifyPluginAsyncTypebox = async (app) => {
@@ -45,7 +45,7 @@ const streamChanges = async (request: FastifyRequest, reply: FastifyReply): Prom
   const { socket, state } = request;
   const source = await request.server.services.changes.open({
     caller: callerOf(request),
-    after: lastSeenIndex(request),
+    ...lastSeen(request),
     history: state.parameters.history,
     tables: state.parameters.tables,
   });
@@ -67,9 +67,9 @@ const streamChanges = async (request: FastifyRequest, reply: FastifyReply): Prom
   socket.off('end', disconnect);
 };
 
-const lastSeenIndex = ({ headers, state }: FastifyRequest): number | undefined => {
-  const eventId = headers['last-event-id'] ?? '';
-  if (eventId !== '') return Number(eventId);
+const lastSeen = ({ headers, state }: FastifyRequest) => {
+  const [index = '', historyOfId] = String(headers['last-event-id'] ?? '').split('-');
+  if (index !== '') return { after: Number(index), historyOfId };
   const { from } = state.parameters;
-  return from === undefined ? undefined : Math.max(0, from - 1);
+  return { after: from === undefined ? undefined : Math.max(0, from - 1), historyOfId };
 };

@@ -11,7 +11,7 @@ import {
   changesKeepAliveMs,
   changesPollMs,
 } from '#http/limits.ts';
-import type { ChangesPage, ReadEntry } from '#protocol/changes.ts';
+import { type ChangesPage, isGapInAllTables, type ReadEntry } from '#protocol/changes.ts';
 import type { Principal } from '#security/auth/principal.ts';
 import type { Caller } from './caller.ts';
 import { accepted, defaultOptions } from './data-request.ts';
@@ -22,13 +22,24 @@ export interface ChangeStreamRequest {
   readonly after: number | undefined;
   /** The history to which `after` belongs, if the client says. */
   readonly history: string | undefined;
+  /** The history that came with `after` in an event's ID. */
+  readonly historyOfId: string | undefined;
   /** The tables to include; empty for all. */
   readonly tables: readonly string[];
 }
 
-const formatEvent = ({ index, timeMs }: ReadEntry, history: string, events: readonly string[]) =>
-  `id: ${index}\nevent: changes\ndata: {"index":${index},"history":"${history}",` +
+/** An EventSource sends back only the ID, so that has to name the history too. */
+const formatId = (index: number, history: string): string => `id: ${index}-${history}\n`;
+
+const formatEvent = (
+  { index, timeMs }: Omit<ReadEntry, 'events'>,
+  history: string,
+  events: readonly string[],
+) =>
+  `${formatId(index, history)}event: changes\ndata: {"index":${index},"history":"${history}",` +
   `"commit_timestamp":${timeMs},"events":[${events.join(',')}]}\n\n`;
+
+const otherHistoryGap = '{"op":"GAP","from":1,"error":"other_history"}';
 
 const changesGone = (message: string): CodedError =>
   new CodedError('changes_gone', message, {
@@ -75,11 +86,13 @@ export class ChangeStreams {
       // Polling past the end returns the retained range without any events.
       const range = await this.#poll(request, Number.MAX_SAFE_INTEGER);
       const history = await this.#requireHistory(request.history);
-      const after = request.after ?? range.storedIndex;
+      // An EventSource would not reconnect after an error, so it gets a gap and goes on.
+      const isForeign = (request.historyOfId ?? history) !== history;
+      const after = (isForeign ? undefined : request.after) ?? range.storedIndex;
       if (after < range.droppedIndex) throw noLongerRetained(range.droppedIndex);
       if (after > range.storedIndex) await this.#requireInLog(after);
       const isOpen = (): boolean => !this.#closed && this.#openStreams.has(request);
-      const chunks = this.#chunks(request, after, history, isOpen);
+      const chunks = this.#chunks(request, after, history, isForeign, isOpen);
       return { bytes: undefined, chunks, release, history };
     } catch (error) {
       release();
@@ -121,12 +134,17 @@ export class ChangeStreams {
     request: ChangeStreamRequest,
     from: number,
     history: string,
+    startsWithGap: boolean,
     isOpen: () => boolean,
   ): AsyncGenerator<Uint8Array> {
     let after = from;
     let checkedTerm: number | undefined;
     const tableFilter = new Set(request.tables.map((table) => table.toLowerCase()));
-    yield Buffer.from(`: changes after entry ${after}\nid: ${after}\n\n`);
+    // The new ID must not reach the client without the gap.
+    const opening = startsWithGap
+      ? formatEvent({ index: after, timeMs: 0 }, history, [otherHistoryGap])
+      : `${formatId(after, history)}\n`;
+    yield Buffer.from(`: changes after entry ${after}\n${opening}`);
     try {
       for (let sentMs = this.#nowMs(); isOpen(); ) {
         const { appliedIndex } = this.#backend.view;
@@ -153,7 +171,7 @@ export class ChangeStreams {
         after = batch.through;
         if (text !== '' || this.#nowMs() - sentMs >= changesKeepAliveMs) {
           // An id without data advances the position from which the client resumes.
-          yield Buffer.from(text === '' ? `: nothing new\nid: ${after}\n\n` : text);
+          yield Buffer.from(text === '' ? `: nothing new\n${formatId(after, history)}\n` : text);
           sentMs = this.#nowMs();
         }
         // Capture can lag behind the applied index, permanently if it has failed.
@@ -178,9 +196,9 @@ export class ChangeStreams {
     entry: ReadEntry,
     history: string,
   ): string {
-    const events = entry.events.flatMap(({ table, head, images }) => {
-      // A gap cannot be recognized by its empty table name, because '' is a valid name.
-      if (!head.startsWith('"op":"GAP"')) {
+    const events = entry.events.flatMap((event) => {
+      const { table, head, images } = event;
+      if (!isGapInAllTables(event)) {
         if (tableFilter.size > 0 && !tableFilter.has(table.toLowerCase())) return [];
         const tableAccess = { access: 'read', reads: [table], writes: [] } as const;
         if (principal.tables?.deniedAction(tableAccess) !== undefined) return [];

@@ -182,19 +182,37 @@ test('a migration in one transaction reports every change under the right table'
     ['ALTER TABLE t ADD b; UPDATE t SET b = 42', /^UPDATE.*"b":42/],
     ['ALTER TABLE t RENAME a TO b; UPDATE t SET b = NULL', /^UPDATE.*"b":null/],
     ['DROP TABLE t; CREATE TABLE t(x); INSERT INTO t VALUES (7)', /"after":{"x":7}/],
-    ['DROP TABLE t; CREATE TABLE open(a)', /^$/],
-    ['DROP TABLE t; CREATE TABLE open(a); INSERT INTO open VALUES (1)', /^INSERT(?!.*secret)/],
-    ["DROP TABLE t; CREATE TABLE u(b); INSERT INTO u VALUES ('secret')", /^INSERT.*"b":/],
-    ['ALTER TABLE t RENAME TO u; ALTER TABLE u ADD b', /^$/],
-    ['ALTER TABLE t RENAME TO old; CREATE TABLE t(a)', /^$/],
+    ['DROP TABLE t; CREATE TABLE open(a)', /^GAP t $/],
+    [
+      'DROP TABLE t; CREATE TABLE open(a); INSERT INTO open VALUES (1)',
+      /^GAP t INSERT(?!.*secret)/,
+    ],
+    ["DROP TABLE t; CREATE TABLE u(b); INSERT INTO u VALUES ('secret')", /^GAP t INSERT.*"b":/],
+    ['ALTER TABLE t RENAME TO u; ALTER TABLE u ADD b', /^GAP t GAP u $/],
+    ['ALTER TABLE t RENAME TO old; CREATE TABLE t(a)', /^GAP old GAP t $/],
+    ['DROP TABLE t', /^GAP t $/],
+    [
+      'CREATE TABLE n(a); INSERT INTO n VALUES (1); DROP TABLE t; ALTER TABLE n RENAME TO t',
+      /^GAP t INSERT/,
+    ],
     ['ALTER TABLE t ADD b DEFAULT 3; UPDATE t SET a = a', /^$/],
   ] as const) {
     const directory = temporaryDirectory(t);
     const writer = writerIn(t, directory, { changes: captureSettings });
     executeJson(writer, ["CREATE TABLE t(a); INSERT INTO t VALUES ('secret')"]);
     executeJson(writer, [migration], { transaction: true });
-    assert.match(eventsOf(directory, 2).join().replace('{"op":"', ''), expected, migration);
+    const events = eventsOf(directory, 2).map((event) =>
+      event
+        .replace(/^{"op":"GAP","table":"(\w+)","from":2,"error":"table_replaced"}$/, 'GAP $1 ')
+        .replace('{"op":"', ''),
+    );
+    assert.match(events.join(''), expected, migration);
   }
+});
+
+test('dropping or renaming an empty table leaves no gap', (t) => {
+  const tables = ['CREATE TABLE a(x)', 'CREATE TABLE b(x)'];
+  assert.deepEqual(run(t, tables, ['DROP TABLE a', 'ALTER TABLE b RENAME TO c']), []);
 });
 
 test('invalid UTF-8 keys stay distinct, and an oversized row becomes a gap', (t) => {

@@ -182,6 +182,42 @@ test('a position in another history or beyond the log is gone, but not one that 
   assert.match(stream.text(), /"code":"changes_gone"/);
 });
 
+test('the ID alone resumes a stream, and gives a gap in another history', async (t) => {
+  const apiServer = await openWithCapture(t);
+  await write(apiServer, 'CREATE TABLE t(a)', 'INSERT INTO t VALUES (1)');
+  await write(apiServer, 'INSERT INTO t VALUES (2)');
+  const first = open(t, apiServer, '/db/changes?from=1');
+  await until(() => events(first).length === 2);
+  const [, id = ''] = /^id: (.*)\nevent:/m.exec(first.text()) ?? [];
+  const resume = () => open(t, apiServer, '/db/changes', { headers: { 'Last-Event-ID': id } });
+  const same = resume();
+  await until(() => events(same).length === 1);
+  assert.deepEqual(events(same), events(first).slice(1));
+
+  apiServer.backend.changesHistory = async () => 'restored';
+  const other = resume();
+  await until(() => events(other).length === 1);
+  assert.match(
+    other.text(),
+    /^:.*\nid: \d+-restored\nevent: changes\ndata: .*"GAP".*other_history/,
+  );
+  await write(apiServer, 'INSERT INTO t VALUES (3)');
+  await until(() => events(other).length === 2);
+  assert.match(events(other)[1] ?? '', /"a":3/);
+});
+
+test('a dropped table is a gap for those who follow it', async (t) => {
+  const apiServer = await openWithCapture(t);
+  await write(apiServer, 'CREATE TABLE t AS SELECT 1 AS a', 'CREATE TABLE kept(a)');
+  await write(apiServer, 'DROP TABLE t');
+  await write(apiServer, 'INSERT INTO kept VALUES (2)');
+  const all = open(t, apiServer, '/db/changes?from=1');
+  const narrow = open(t, apiServer, '/db/changes?from=1&tables=kept');
+  await until(() => [all, narrow].every((stream) => stream.text().includes('"a":2')));
+  assert.match(all.text(), /"op":"GAP","table":"t"/);
+  assert.doesNotMatch(narrow.text(), /GAP/);
+});
+
 test('ID-02 a stream ends when its user is removed, and all end with the API server', async (t) => {
   const apiServer = await openWithCapture(t);
   const one = open(t, apiServer, '/db/changes');

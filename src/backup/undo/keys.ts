@@ -47,7 +47,9 @@ const textOf = (table: Table, key: readonly number[], values: Row): string | und
       .filter(({ at }) => at === key[part])
       .reduce((text, { collation = '' }) => withCollation(text, foldCase(collation)), literal);
   });
-  return JSON.stringify([table.name, key, comparable]);
+  // A migration may move the columns.
+  const names = key.map((at) => table.columns[at]);
+  return JSON.stringify([table.name, names, comparable]);
 };
 
 const isNumber = (literal: string): boolean => /^[-\d]/.test(literal);

@@ -3,6 +3,7 @@
 // taken a key, and have the same values.
 import { isDeepStrictEqual } from 'node:util';
 import type { Engine } from '#db/sqlite/connection.ts';
+import type { ColumnSources } from './added-columns.ts';
 import { keyText, parentKeyText } from './keys.ts';
 import { cannotUndo } from './report.ts';
 import type { ChangedRow, Row } from './row-finder.ts';
@@ -118,6 +119,37 @@ export class NetChanges {
       }
       if (hasGeneratedKey && row.after !== undefined) this.#parentsChanged.set(table.name, index);
     }
+  }
+
+  /** The rows of a table that are still to be reversed, by their identities. */
+  reversalsIn({ name }: Table): ReadonlyMap<string, Reversal> {
+    return this.#reversals.get(name) ?? new Map();
+  }
+
+  /**
+   * Adds an entry that is to be kept, and that has added columns to a table. A row that exists
+   * keeps its values in them, and one that will return gets the defaults.
+   *
+   * @param current the rows of `reversalsIn` as the entry has left them
+   */
+  addColumns(
+    index: number,
+    table: Table,
+    { sources, defaults }: { readonly sources: ColumnSources; readonly defaults: () => Row },
+    current: ReadonlyMap<string, Row>,
+    schema: Schema,
+  ): void {
+    const rows = new Map<string, ChangedRow>();
+    for (const [identity, reversal] of this.reversalsIn(table)) {
+      const after = current.get(identity);
+      const added = after ?? defaults();
+      const widen = (row: Row | undefined): Row | undefined =>
+        row && sources.map((source, at) => row[source] ?? added[at] ?? 'NULL');
+      const now = widen(reversal.now);
+      this.#set(table, identity, { ...reversal, table, now, old: widen(reversal.old) });
+      if (!isDeepStrictEqual(now, after)) rows.set(identity, { before: now, after });
+    }
+    this.addOther(index, table, rows, schema);
   }
 
   /** Adds an entry that is to be kept, and whose rows are not known. */

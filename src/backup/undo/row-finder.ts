@@ -4,6 +4,7 @@
 import { invariant } from '#base/invariant.ts';
 import type { FileSystem, OpenFile } from '#base/io/file-system.ts';
 import { exactLiteral, exactTextLiteral } from '#db/backup/dump-sql.ts';
+import { rowsOf } from '#db/changes/commit-changes.ts';
 import { PageVersions } from '#db/changes/page-versions.ts';
 import { changedRows, type RowChange } from '#db/changes/row-changes.ts';
 import { decodeRow, readShapes, type Shapes, type TableShape } from '#db/changes/table-shapes.ts';
@@ -24,8 +25,14 @@ export interface ChangedRow {
 export interface EntryChanges {
   /** By table, then by the values of `Table.identity`. Undefined beyond `changedBytesMax`. */
   readonly rows: ReadonlyMap<Table, ReadonlyMap<string, ChangedRow>> | undefined;
-  /** The names of the tables that were altered, renamed or dropped. Their rows are left out. */
-  readonly altered: readonly string[];
+  /** The tables that were altered, renamed or dropped. Their rows are left out. */
+  readonly altered: readonly AlteredTable[];
+}
+
+export interface AlteredTable {
+  readonly name: string;
+  /** A table of this name still has the same root page. */
+  readonly isInPlace: boolean;
 }
 
 /** Joins some values of a row. */
@@ -64,7 +71,8 @@ export class RowFinder implements Disposable {
     const wanted = new Map<number, { table: Table; shape: TableShape }>();
     for (const table of tables) {
       const shape = this.#shapes.tables.get(table.name);
-      if (shape !== undefined) wanted.set(shape.root, { table, shape });
+      const isAltered = altered.some(({ name }) => name === table.name);
+      if (shape !== undefined && !isAltered) wanted.set(shape.root, { table, shape });
     }
     const { before, after } = this.#versions;
     const byRoot = changedRows(this.#versions, this.#map, writtenPages, {
@@ -82,6 +90,20 @@ export class RowFinder implements Disposable {
     return { rows: byRoot && rows, altered };
   }
 
+  /** Scans a table as it is after the last `read`, and returns the rows with these identities. */
+  findRows(table: Table, identities: { has(identity: string): boolean }): ReadonlyMap<string, Row> {
+    const shape = this.#shapes.tables.get(table.name);
+    invariant(shape !== undefined, 'a table of the schema has a layout');
+    const found = new Map<string, Row>();
+    for (const { rowid, after } of rowsOf(this.#versions.before, shape.root)) {
+      if (after === undefined) continue;
+      const row = rowFrom(table, shape, rowid, after);
+      const identity = valuesAt(row, table.identity);
+      if (identities.has(identity)) found.set(identity, row);
+    }
+    return found;
+  }
+
   [Symbol.dispose](): void {
     for (const file of this.#files) file.close();
   }
@@ -97,13 +119,16 @@ export class RowFinder implements Disposable {
     return writtenPages;
   }
 
-  /** Forgets the tables that have changed, and returns their names. */
-  #followSchema(): readonly string[] {
+  /** Forgets the tables that have changed, and returns them. */
+  #followSchema(): readonly AlteredTable[] {
     const previous = [...this.#shapes.tables.values()];
     this.#shapes = readShapes(this.#versions.after, this.#shapes);
     const altered = previous.filter((shape) => this.#shapes.tables.get(shape.name) !== shape);
     for (const { root } of altered) this.#map.remove(this.#versions.before, root);
-    return altered.map(({ name }) => name);
+    return altered.map(({ name, root }) => ({
+      name,
+      isInPlace: this.#shapes.tables.get(name)?.root === root,
+    }));
   }
 
   #mapTables(): void {

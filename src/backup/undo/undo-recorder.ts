@@ -1,9 +1,10 @@
 // Watches a replay from the first chosen entry on. It collects the changed rows, notes what it
-// cannot follow, and refuses loads and changes of the schema.
+// cannot follow, and refuses loads and changes of the schema other than added columns.
 import type { ReplayObserver } from '#backup/sqlite/replayer.ts';
 import { invariant, unreachable } from '#base/invariant.ts';
 import type { FileSystem } from '#base/io/file-system.ts';
 import { changedBytesMax } from '#db/changes/limits.ts';
+import { foldCase } from '#db/sql/names.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import type { KeptWrite } from '#db/writer/session.ts';
@@ -11,10 +12,11 @@ import type { AppliedBatch } from '#db/writer/writer.ts';
 import { commandKindOf } from '#protocol/command-kind.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/types.ts';
+import { findColumnSources, prepareDefaults } from './added-columns.ts';
 import { KeptColumns } from './kept-columns.ts';
 import { NetChanges } from './net-changes.ts';
 import { cannotUndo, type UndoRequest } from './report.ts';
-import { type EntryChanges, RowFinder } from './row-finder.ts';
+import { type AlteredTable, type EntryChanges, RowFinder } from './row-finder.ts';
 import { readSchema, type Schema } from './schema.ts';
 import { findUntrackedEffect } from './virtual-tables.ts';
 
@@ -82,7 +84,9 @@ export class UndoRecorder implements ReplayObserver {
         throw cannotUndo(entry.index, 'it changes the schema');
       this.#addChosen(entry, changes, schema);
     } else {
-      this.#addOther(entry, finder.read(this.changes.watchedTables(schema), hasNewSchema), schema);
+      const changes = finder.read(this.changes.watchedTables(schema), hasNewSchema);
+      for (const table of changes.altered) this.#followTable(entry, table, schema, generation);
+      this.#addOther(entry, changes, schema);
     }
     return batch;
   }
@@ -128,15 +132,30 @@ export class UndoRecorder implements ReplayObserver {
     for (const [table, changed] of rows) this.changes.addChosen(index, table, changed);
   }
 
-  #addOther({ index }: Entry, { rows, altered }: EntryChanges, schema: Schema): void {
-    for (const name of altered) {
-      const chosenIndex = this.changes.firstIndexIn(name);
-      if (chosenIndex !== undefined)
-        throw cannotUndo(
-          chosenIndex,
-          `entry ${index} has since altered or dropped the table ${name}`,
-        );
-    }
+  /** @param before the schema before the entry, which `generation` no longer has */
+  #followTable(
+    { index }: Entry,
+    { name, isInPlace }: AlteredTable,
+    before: Schema,
+    { path, finder, schema }: Generation,
+  ): void {
+    const chosenIndex = this.changes.firstIndexIn(name);
+    if (chosenIndex === undefined) return;
+    const [old, table] = [before, schema].map(({ tables }) => tables.get(foldCase(name)));
+    const sources = old && table?.name === name && findColumnSources(old, table, isInPlace);
+    if (!sources)
+      throw cannotUndo(
+        chosenIndex,
+        `entry ${index} has since altered or dropped the table ${name}`,
+      );
+    using engine = openEngine(path, { readonly: true });
+    using scratch = openEngine(':memory:', { readonly: false });
+    const defaults = prepareDefaults(engine, scratch, table, sources);
+    const current = finder.findRows(table, this.changes.reversalsIn(table));
+    this.changes.addColumns(index, table, { sources, defaults }, current, schema);
+  }
+
+  #addOther({ index }: Entry, { rows }: EntryChanges, schema: Schema): void {
     if (rows === undefined) {
       this.#uncompared.push(index);
       this.changes.addUncompared(index);

@@ -89,15 +89,18 @@ const primaryKeySql = `SELECT x.cid, x.key FROM temp.pragma_table_list(?) AS t
   JOIN temp.pragma_index_list(t.name) AS l JOIN temp.pragma_index_xinfo(l.name) AS x
   WHERE t.schema = 'main' AND t.wr = 1 AND l.origin = 'pk' ORDER BY x.seqno`;
 
+/** The clause for a `dflt_value` of `pragma_table_info`. A bare word is a string. */
+export const defaultClauseOf = (text: string): string =>
+  `DEFAULT ${tokensOf(text).length === 1 ? text : `(${text}\n)`}`;
+
 /** The value of an added column in older rows. SQLite requires it to be constant. */
 const evaluateDefault = (engine: Engine, type: string, text: SqlValue): SqlValue => {
   if (typeof text !== 'string') return null;
   try {
-    // A bare word is a string. ADD COLUMN is needed because SQLite reads a missing value
-    // differently from how it stores a default.
-    const value = tokensOf(text).length === 1 ? text : `(${text}\n)`;
+    // ADD COLUMN is needed because SQLite reads a missing value differently from how it stores a
+    // default.
     engine.execute(`CREATE TEMP TABLE "a default" AS SELECT 1 AS older;
-      ALTER TABLE temp."a default" ADD x ${type} DEFAULT ${value}`);
+      ALTER TABLE temp."a default" ADD x ${type} ${defaultClauseOf(text)}`);
     return engine.prepare('SELECT x FROM temp."a default"').all(noBindings, true)[0]?.[0] ?? null;
   } catch {
     // The default is not constant, so no row predates the column.

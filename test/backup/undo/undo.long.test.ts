@@ -43,6 +43,31 @@ const reversible: readonly { name: string; setup?: string; thief: string; app?: 
     app: 'DROP TABLE tag; CREATE TABLE u(a); CREATE INDEX i ON orders(cents); ANALYZE',
   },
   {
+    name: 'a delete before a column was added',
+    thief: 'DELETE FROM customer WHERE id = 1; DELETE FROM tag',
+    app: `ALTER TABLE orders ADD state TEXT NOT NULL DEFAULT 'it''s new'; ALTER TABLE orders ADD rate REAL DEFAULT 1;
+      ALTER TABLE customer ADD note; ALTER TABLE tag ADD twice AS (v * 2); ALTER TABLE tag ADD n INT DEFAULT '-7'`,
+  },
+  {
+    name: 'an update and an insert before a column was added and filled',
+    thief: "UPDATE customer SET name = 'eve'; INSERT INTO customer VALUES (3, 'c', 'eve')",
+    app: "ALTER TABLE customer ADD code; UPDATE customer SET code = 'c' || id",
+  },
+  {
+    name: 'a delete from a table without rowids before a column was added',
+    setup:
+      "CREATE TABLE k(a, b PRIMARY KEY) WITHOUT ROWID; INSERT INTO k VALUES (1, 'x'), (2, 'y')",
+    thief: 'DELETE FROM k WHERE a = 1; UPDATE k SET a = 9',
+    app: "ALTER TABLE k ADD c DEFAULT x'00ff'",
+  },
+  {
+    name: 'writes before an ORM added a column by copying the table',
+    setup: "CREATE TABLE k(id INTEGER PRIMARY KEY, a); INSERT INTO k VALUES (1, 'x'), (2, 'y')",
+    thief: 'DELETE FROM k WHERE id = 1; UPDATE k SET a = 9',
+    app: `CREATE TABLE n(b NOT NULL DEFAULT (6 * 7), id INTEGER PRIMARY KEY, a);
+      INSERT INTO n(id, a) SELECT id, a FROM k; DROP TABLE k; ALTER TABLE n RENAME TO k`,
+  },
+  {
     name: 'a key with another collation than its column',
     setup: `CREATE TABLE k(a COLLATE NOCASE, b, PRIMARY KEY(a COLLATE BINARY, b)) WITHOUT ROWID;
       INSERT INTO k VALUES ('a', 1)`,
@@ -169,6 +194,33 @@ test('a new row with the key and the values of a changed one is left alone', asy
   ]);
 });
 
+test('conflicts are still found in and after the entry that adds a column', async (t) => {
+  const incident = await Incident.open(t, shop);
+  incident.writeAs('thief', "DELETE FROM orders WHERE id < 3; UPDATE customer SET name = 'eve'");
+  const migration = incident.writeAs(
+    'app',
+    'ALTER TABLE orders ADD note; ALTER TABLE customer ADD note',
+    "INSERT INTO orders(id) VALUES (1); UPDATE customer SET name = 'new' WHERE id = 1",
+  );
+  const later = incident.writeAs('app', "UPDATE customer SET name = 'newer' WHERE id = 2");
+  assert.deepEqual((await incident.undo()).conflicts.toSorted(), [
+    `customer id = 1: entry ${migration} has changed name`,
+    `customer id = 2: entry ${later} has changed name`,
+    `orders id = 1: entry ${migration} has reused its key`,
+  ]);
+});
+
+test('each row that returns gets its own value of a default that is not constant', async (t) => {
+  const incident = await Incident.open(t, shop);
+  incident.writeAs('thief', 'DELETE FROM tag');
+  incident.writeAs(
+    'app',
+    'ALTER TABLE tag ADD uid DEFAULT (hex(randomblob(16))); ALTER TABLE tag ADD at DEFAULT CURRENT_TIMESTAMP',
+  );
+  assert.equal(await incident.apply((await incident.undo()).script), '');
+  assert.deepEqual(incident.query('SELECT count(DISTINCT uid), count(at) FROM tag'), [[2, 2]]);
+});
+
 test('a script fails if a table, a trigger or a foreign key has changed since', async (t) => {
   for (const migration of [
     'ALTER TABLE customer ADD note',
@@ -261,6 +313,17 @@ const irreversible: readonly { setup?: string; thief: string; app?: string; reas
     thief: 'UPDATE tag SET v = 0',
     app: 'ALTER TABLE tag RENAME v TO w',
     reason: /since altered or dropped the table tag/,
+  },
+  ...['RENAME v TO w; ALTER TABLE tag ADD v', 'DROP v', 'RENAME TO label'].map((change) => ({
+    thief: `DELETE FROM tag /* ${change} */`,
+    app: `ALTER TABLE tag ${change}`,
+    reason: /since altered or dropped the table tag/,
+  })),
+  {
+    setup: 'CREATE TABLE k(a); INSERT INTO k VALUES (1), (2)',
+    thief: 'UPDATE k SET a = 0',
+    app: 'CREATE TABLE n(a, b); INSERT INTO n(a) SELECT a FROM k; DROP TABLE k; ALTER TABLE n RENAME TO k',
+    reason: /since altered or dropped the table k/,
   },
   { thief: 'UPDATE tag SET v = zeroblob(35e6)', reason: /more rows than can be compared/ },
 ];

@@ -112,7 +112,11 @@ test('the guide undoes mistakes in a table with updated_at', requires('sqlite3')
     const rows = 'SELECT id, author, title, status FROM posts';
     const original = await cluster.query(0, rows);
     const index = await write(mistake, 'DELETE FROM posts WHERE author = 7');
-    await write('ALTER TABLE posts ADD summary', "UPDATE posts SET status = 'later' WHERE id = 1");
+    await write('ALTER TABLE posts ADD abstract');
+    await write(
+      'ALTER TABLE posts RENAME abstract TO summary',
+      "UPDATE posts SET status = 'later' WHERE id = 1",
+    );
     await awaitArchive();
     await assert.rejects(
       shell('stockade undo 812 --output refused.sql', index),

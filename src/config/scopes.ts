@@ -101,6 +101,7 @@ const scopes: Scopes<typeof sections> = {
       keep: 'cluster',
       drillInterval: 'cluster',
       rebuild: 'cluster-by-hand',
+      beginEmptyAfter: 'node',
     },
   },
   restore: 'node',

@@ -498,6 +498,9 @@ export const sections = {
         false,
         'A new cluster restores the newest state of this store, and starts empty only if the store is empty.',
       ),
+      beginEmptyAfter: text(
+        'Lets automatic bootstrap create an empty cluster although the store has backups, if the newest has this name. The waiting nodes log that name.',
+      ),
     },
   },
   restore: {

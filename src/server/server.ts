@@ -58,6 +58,7 @@ import { Permits } from '#server/api/permits.ts';
 import { WaitingApi } from '#server/api/waiting-api.ts';
 import { freeReserveForStart } from '#server/disk/disk-monitor.ts';
 import { createFromBackup } from '#server/recovery/create-from-backup.ts';
+import { watchEmptyStart } from '#server/recovery/empty-start.ts';
 import { startsFromBackup } from '#server/recovery/rebuild.ts';
 import { watchResources } from '#server/resources/watch-resources.ts';
 import { apiServerChecks } from './api/api-checks.ts';
@@ -381,6 +382,10 @@ const startRaftNode = async (
       api.setReason(reason);
       starting.reason = reason;
     };
+    const readStoreFile = async () => {
+      await tryRefresh(outsideFiles.storeFile);
+      return outsideFiles.storeFile;
+    };
     bootstrap = await formCluster({
       config,
       effects,
@@ -389,6 +394,7 @@ const startRaftNode = async (
       material,
       discovery,
       startsFromBackup: startsFromBackup(config),
+      findObjection: watchEmptyStart(config, readStoreFile, effects.clock),
       onWaiting,
     });
     starting.reason = undefined;

@@ -5,6 +5,7 @@ import { basename } from 'node:path';
 import { unpackBackup } from '#backup/fetch-backup.ts';
 import { requireCompleteFile } from '#backup/incomplete-database.ts';
 import { announceCluster, findPredecessor } from '#backup/lineage/predecessor.ts';
+import { tryStore } from '#backup/sharing/try-store.ts';
 import { confinedSqlite, type SqliteJob } from '#backup/sqlite/sqlite-job.ts';
 import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
 import { type Catalog, readCatalog } from '#backup/store/catalog.ts';
@@ -204,6 +205,16 @@ const service = {
     withPatientStore(store, patience, (open) =>
       announceCluster(open, cluster, systemEffects.clock.wallMs()),
     ),
+
+  /** For a node that is about to create an empty cluster. Returns a name, if there is a backup. */
+  findNewestBackup: async ({ store }: { store: StoreSettings }) => {
+    let name: string | undefined;
+    await tryStore(store, async (open) => {
+      const { backups } = await readCatalog(open);
+      name = backups.toSorted((left, right) => left.createdMs - right.createdMs).at(-1)?.name;
+    });
+    return name;
+  },
 
   /** For a node that creates a cluster from a backup. */
   fetch: cancellable(prepareFile),

@@ -55,6 +55,8 @@ export interface BootstrapOptions {
   readonly discovery: Discovery;
   /** Whether this node would create the cluster from a backup. */
   readonly startsFromBackup: boolean;
+  /** Why this node must not create the cluster. Asked only once all nodes have agreed on it. */
+  readonly findObjection?: () => Promise<string | undefined>;
   /** Called after each round that formed no cluster. */
   readonly onWaiting: (reason: string) => void;
 }
@@ -106,6 +108,8 @@ export class Bootstrap {
   #viewMs = Number.NEGATIVE_INFINITY;
   /** Digest of the initial configuration that this node is proposing, or empty. */
   #proposal = '';
+  /** See `findObjection`. The other nodes are told, so that each says what it waits for. */
+  #objection: string | undefined;
   #stopped = false;
   #lastReason = '';
   #lastLoggedMs = Number.NEGATIVE_INFINITY;
@@ -130,6 +134,9 @@ export class Bootstrap {
     for (;;) {
       await this.#poll();
       const decision = decide(this.#view);
+      const { findObjection } = this.#options;
+      if (findObjection !== undefined)
+        this.#objection = decision.kind === 'create' ? await findObjection() : undefined;
       switch (decision.kind) {
         case 'refuse':
           throw new CodedError('config_invalid', decision.reason, { hint: decision.hint });
@@ -138,7 +145,9 @@ export class Bootstrap {
           log.info({ by: decision.by }, 'the cluster exists, and this node is a member');
           return undefined;
         case 'create': {
-          const reason = await this.#collectCommitments(decision.initialMembers, decision.digest);
+          const reason =
+            this.#objection ??
+            (await this.#collectCommitments(decision.initialMembers, decision.digest));
           if (reason === undefined) return this.#create(decision.initialMembers);
           this.#logWaiting(reason);
           break;
@@ -231,7 +240,7 @@ export class Bootstrap {
       expect: this.#view.expect,
       startsFromBackup: this.#view.startsFromBackup,
       seen: [this.#self, ...otherNodesOf(this.#view).map(initialMemberOf)],
-      obstacle: obstacleText({ ...this.#view, commitment: this.#commitment }),
+      obstacle: obstacleText({ ...this.#view, commitment: this.#commitment }, this.#objection),
       commitment: this.#commitment?.proposal ?? '',
       proposal: this.#proposal,
       commitRequest,
@@ -319,7 +328,8 @@ export class Bootstrap {
     if (reason === this.#lastReason && nowMs - this.#lastLoggedMs < logRepeatMs) return;
     this.#lastReason = reason;
     this.#lastLoggedMs = nowMs;
-    const level = reason.includes(lostCreatorAdvice) ? 'error' : 'info';
+    const level =
+      reason === this.#objection || reason.includes(lostCreatorAdvice) ? 'error' : 'info';
     this.#options.log[level]({ reason }, 'no cluster yet');
   }
 }

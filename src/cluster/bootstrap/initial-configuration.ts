@@ -83,9 +83,12 @@ const findObstacle = (view: View): Decision | undefined => {
 };
 
 /** The obstacle as reported to other nodes, or empty if there is none. */
-export const obstacleText = (view: View): string => {
+export const obstacleText = (view: View, otherwise = ''): string => {
   const obstacle = findObstacle(view);
-  return obstacle === undefined || !('reason' in obstacle) ? '' : obstacle.reason.slice(0, 400);
+  return (obstacle !== undefined && 'reason' in obstacle ? obstacle.reason : otherwise).slice(
+    0,
+    400,
+  );
 };
 
 const checkDuplicateNames = (

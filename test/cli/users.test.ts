@@ -248,12 +248,13 @@ test('rules can be set, changed and cleared, and invalid ones are refused', asyn
     /^app +query +none +0 +anywhere +orders,customers +- +-$/m,
   );
   assert.equal((await user('rules app --write orders --allow-from 10.0.0.0/8,::1')).code, 0);
+  assert.equal((await user('grant app execute')).code, 0);
   assert.match(
     (await user('list')).stdout,
-    /^app +query +none +0 +10\.0\.0\.0\/8,::1 +orders,customers +orders +-$/m,
+    /^app +query,execute +none +0 +10\.0\.0\.0\/8,::1 +orders,customers +orders +-$/m,
   );
   assert.equal((await user('rules app --all-tables --allow-from=')).code, 0);
-  assert.match((await user('list')).stdout, /^app +query +none +0 +anywhere +\* +\* +-$/m);
+  assert.match((await user('list')).stdout, /^app +query,execute +none +0 +anywhere +\* +\* +-$/m);
   assert.equal((await user('rules app --deadline 5s')).code, 0);
   assert.match(text(), /"statement_deadline_ms": 5000/);
   assert.equal((await user('rules app --deadline=')).code, 0);
@@ -269,6 +270,21 @@ test('rules can be set, changed and cleared, and invalid ones are refused', asyn
     /cannot restrict a user who holds "all"/,
   );
   assert.equal(text(), before);
+});
+
+test('a user reads and writes only what its permissions let it reach', async (context) => {
+  const { user } = setUp(context);
+  const added = await user('add monitor --no-password --perms metrics');
+  assert.match(added.stderr, /read +nothing\n +write +nothing\n +schema +nothing\n/);
+  await user('add reader --no-password --perms query');
+  await user('add saver --no-password --perms backup');
+  const { stdout } = await user('list');
+  assert.match(stdout, /^monitor .* anywhere +- +- +-$/m);
+  for (const name of ['reader', 'saver'])
+    assert.match(stdout, new RegExp(`^${name} .* anywhere +\\* +- +-$`, 'm'));
+  assert.partialDeepStrictEqual(JSON.parse((await user('list --json')).stdout), [
+    { user: 'monitor', schema: false },
+  ]);
 });
 
 test('a token is shown once, stored as a digest, listed by id and revoked individually', async (context) => {

@@ -3,25 +3,39 @@
 import type { UserEntry } from '#security/auth/auth-file-schema.ts';
 import type { Permission } from '#security/auth/principal.ts';
 
+const holds = ({ perms }: UserEntry, ...permissions: readonly Permission[]): boolean =>
+  perms.includes('all') || permissions.some((permission) => perms.includes(permission));
+
+/** What a user reaches. A table rule gives nothing without a permission to use it. */
+export const reachOf = (user: UserEntry) => {
+  const { read = [], write = [], views = [], schema = false } = rulesOf(user);
+  const mayQuery = holds(user, 'query');
+  return {
+    read: holds(user, 'query', 'changes', 'backup') ? read : [],
+    write: holds(user, 'execute', 'load') ? write : [],
+    views: mayQuery ? views : [],
+    schema: holds(user, 'query', 'backup') && (schema || read.includes('*')),
+  };
+};
+
+const rulesOf = ({ tables }: UserEntry): NonNullable<UserEntry['tables']> =>
+  tables ?? { read: ['*'], write: ['*'] };
+
 /** A heading and one indented line for each right, without a final line break. */
 export const describeRights = (user: UserEntry): string => {
   const { username, perms, tables, allow_from: addresses = ['anywhere'] } = user;
-  const {
-    read = [],
-    write = [],
-    views = [],
-    schema = false,
-  } = tables ?? { read: ['*'], write: ['*'] };
-  const has = (permission: Permission): boolean =>
-    perms.includes(permission) || perms.includes('all');
+  const reach = reachOf(user);
+  // A rule that the operator wrote is shown even if it has no effect.
+  const { read = [], write = [], views = [] } = tables ?? reach;
+  const has = (permission: Permission): boolean => holds(user, permission);
   const needing = (permission: Permission, right: string): string =>
-    has(permission) || right === 'nothing'
+    has(permission) || right === 'nothing' || tables === undefined
       ? right
       : `${right}, but it lacks the permission ${permission}`;
-  const readSchema =
-    schema || read.includes('*')
-      ? 'read'
-      : 'only the columns and keys of its own tables; ORMs and the shell may need --schema';
+  const ownSchema = has('query')
+    ? 'only the columns and keys of its own tables; ORMs and the shell may need --schema'
+    : 'nothing';
+  const readSchema = reach.schema ? 'read' : ownSchema;
   const rights = {
     permissions: perms.join(', ') || 'none',
     read: needing('query', describeTables(read)),

@@ -13,6 +13,7 @@ import {
 import type { UserEntry } from '#security/auth/auth-file-schema.ts';
 import { bcryptCostDefault } from '#security/auth/credentials.ts';
 import { parseUsers, resolveAuthFile, userCommand } from './auth-file-edit.ts';
+import { reachOf } from './describe-rights.ts';
 import { warnOfRefusedViews } from './rule-warnings.ts';
 import { openUserStore } from './user-store.ts';
 
@@ -33,13 +34,7 @@ const describeUser = (user: UserEntry) => ({
   password: passwordKind(user),
   tokens: (user.tokens ?? []).length,
   allow_from: user.allow_from ?? ['anywhere'],
-  read: user.tables === undefined ? ['*'] : (user.tables.read ?? []),
-  write: user.tables === undefined ? ['*'] : (user.tables.write ?? []),
-  views: user.tables?.views ?? [],
-  schema:
-    user.tables === undefined ||
-    user.tables.schema === true ||
-    user.tables.read?.includes('*') === true,
+  ...reachOf(user),
   statement_deadline_ms: user.statement_deadline_ms ?? null,
   write_timeout_ms: user.write_timeout_ms ?? null,
   libsql_read_level: user.libsql_read_level ?? 'weak',

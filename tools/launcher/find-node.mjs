@@ -7,13 +7,22 @@ import { fail, runtimePackage } from './platform.mjs';
 /** The project's root directory: the one that holds package.json. */
 export const root = join(dirname(fileURLToPath(import.meta.url)), '../..');
 
-/** Whether this is the repository, as opposed to the installed npm package. */
+/** Whether this is the repository, as opposed to an installed package. */
 export const isCheckout = existsSync(join(root, 'tools', 'bundle.mjs'));
+
+/**
+ * Whether npm installed this from a git URL. It has then run the script `prepare` of package.json
+ * in a clone, and kept the `files` and `bundleDependencies` that are listed there.
+ */
+export const isGitInstall = !isCheckout && !existsSync(join(root, 'src'));
 
 /** The oldest major version of Node.js that can load Stockade's sources. */
 const nodeMajorMin = 24;
 
-/** In the repository, the runtime is an optional dependency. */
+/**
+ * In the repository, the runtime is an optional dependency. It is also a bundled one, so that an
+ * install from git keeps it here, and does not replace the application's `node`.
+ */
 const nodeOfCheckout = () => {
   const pinned = join(root, 'node_modules', runtimePackage, 'bin', 'node');
   if (existsSync(pinned)) return pinned;
@@ -51,4 +60,5 @@ const nodeOfPackage = async () => {
 };
 
 /** Resolves to the path of the Node.js that runs Stockade, or exits with an error. */
-export const findNode = async () => (isCheckout ? nodeOfCheckout() : await nodeOfPackage());
+export const findNode = async () =>
+  isCheckout || isGitInstall ? nodeOfCheckout() : await nodeOfPackage();

@@ -1,9 +1,10 @@
 // Runs a program with this process's terminal, signals and exit code. This file must run on
 // Node.js 20.
 import { spawn, spawnSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { constants } from 'node:os';
 import { join } from 'node:path';
-import { findNode, isCheckout, root } from './find-node.mjs';
+import { findNode, isCheckout, isGitInstall, root } from './find-node.mjs';
 import { fail } from './platform.mjs';
 
 /** As in src/base/ipc/child.ts: suppress the node:sqlite warning and the SIGUSR1 debugger. */
@@ -59,6 +60,13 @@ const killIfOrphaned = ({ pid }) => {
  */
 const entryPointOf = async (node, file) => {
   const bundled = file.replace(/\.ts$/, '.js');
+  if (isGitInstall) {
+    const built = join(root, 'build', 'git-install', bundled);
+    if (existsSync(built)) return built;
+    fail(
+      'an install from git has to run its build script. Remove the package, and install it again with --ignore-scripts=false.',
+    );
+  }
   if (!isCheckout) return join(root, bundled);
   const { claimBuild } = await import('../bundle.mjs');
   const { directory, isComplete } = claimBuild(process.pid);

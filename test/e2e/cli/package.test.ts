@@ -1,14 +1,17 @@
 // The npm package as installed in node_modules, where Node.js does not run TypeScript. Its
-// dependencies are links to the repository's; `npm run test:package` gets them from the registry.
+// dependencies are links to the repository's; `npm run test:package` gets them from the registry,
+// and lets npm install the last commit from git.
 
 import assert from 'node:assert/strict';
 import { execFile, execFileSync } from 'node:child_process';
 import {
+  cpSync,
   existsSync,
   mkdirSync,
   readdirSync,
   readFileSync,
   readlinkSync,
+  rmSync,
   symlinkSync,
 } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -26,7 +29,8 @@ const root = join(import.meta.dirname, '..', '..', '..');
 const packager = join(root, 'tools', 'package', 'main.mjs');
 
 interface Manifest {
-  readonly scripts?: unknown;
+  readonly scripts?: { readonly prepare?: string };
+  readonly files?: readonly string[];
   readonly dependencies: object;
   readonly optionalDependencies?: object;
   readonly devDependencies?: unknown;
@@ -39,28 +43,66 @@ const manifestOf = (directory: string): Manifest =>
 const dependenciesOf = ({ dependencies, optionalDependencies }: Manifest): readonly string[] =>
   Object.keys({ ...dependencies, ...optionalDependencies });
 
+const installWithNpm = (directory: string, source: string): void => {
+  // Without the settings that npm has passed on from the repository's .npmrc.
+  execFileSync('npm', ['install', '-D', '--ignore-scripts=false', '--prefix', directory, source]);
+  assert.equal(existsSync(join(directory, 'node_modules', '.bin', 'node')), false);
+};
+
+const linkDependencies = (target: string): void => {
+  for (const name of dependenciesOf(manifestOf(target))) {
+    const link = join(dirname(target), name);
+    mkdirSync(dirname(link), { recursive: true });
+    symlinkSync(join(root, 'node_modules', name), link);
+  }
+};
+
 /** Installs the package in an empty directory, and returns its path. */
 const installPackage = (directory: string): string => {
-  const modules = join(directory, 'node_modules');
-  const target = join(modules, 'stockadedb');
+  const target = join(directory, 'node_modules', 'stockadedb');
   execFileSync(process.execPath, [packager, '--only=npm', '--output', directory], {
     stdio: 'pipe',
   });
   const file = join(directory, `stockadedb-${version}.tgz`);
   if (isFullSize) {
-    // Without the settings that npm has passed on from the repository's .npmrc.
-    execFileSync('npm', ['install', '-D', '--ignore-scripts=false', '--prefix', directory, file]);
-    assert.equal(existsSync(join(modules, '.bin', 'node')), false);
+    installWithNpm(directory, file);
     return target;
   }
   mkdirSync(target, { recursive: true });
   execFileSync('tar', ['-xzf', file, '--strip-components=1', '-C', target]);
-  for (const name of dependenciesOf(manifestOf(target))) {
-    mkdirSync(dirname(join(modules, name)), { recursive: true });
-    symlinkSync(join(root, 'node_modules', name), join(modules, name));
-  }
+  linkDependencies(target);
   return target;
 };
+
+/** Like `installPackage`. npm runs the script `prepare` in a clone, and keeps `files` and `bin`. */
+const installFromGit = (directory: string): string => {
+  const target = join(directory, 'node_modules', 'stockadedb');
+  if (isFullSize) {
+    installWithNpm(directory, `git+file://${root}`);
+    return target;
+  }
+  const { scripts, files = [], bin = {} } = manifestOf(root);
+  execFileSync('sh', ['-c', scripts?.prepare ?? ''], { cwd: root });
+  for (const path of ['package.json', ...files, ...Object.values(bin)])
+    cpSync(join(root, path), join(target, path), { recursive: true });
+  linkDependencies(target);
+  return target;
+};
+
+test('an install from git runs a cluster, or says that it was not built', async (t) => {
+  const target = installFromGit(temporaryDirectory(t));
+  const program = join(target, manifestOf(target).bin?.['stockade'] ?? '');
+  const cluster = await Cluster.startFromNothing(isFullSize ? 3 : 1, [], program);
+  t.after(() => cluster.remove());
+  assert.deepEqual(await cluster.query(0, 'SELECT 6 * 7'), [[42]]);
+  assert.equal((await cluster.request(0, '/console/console.js')).status, 200);
+  assert.equal(await cluster.stop('SIGTERM'), 0);
+
+  rmSync(join(target, 'build'), { recursive: true });
+  await assert.rejects(promisify(execFile)(process.execPath, [program, '--version']), {
+    stderr: /^stockade: an install from git has to run its build script/,
+  });
+});
 
 test('the npm package runs a cluster, a vector query, the console and a restore', async (t) => {
   const directory = temporaryDirectory(t);

@@ -11,7 +11,7 @@ export interface ChangesRange {
   readonly bytesMax: number;
 }
 
-/** An event as it is sent: its table ('' for a gap in all tables), and the members of its object. */
+/** An event as it is sent: its table ('' for a gap in all), and the members of its object. */
 const event = fields({ table: text, head: text, images: text });
 
 /** The events of one entry. Its time is within the range of a Date. */

@@ -78,6 +78,7 @@ import {
   waitForValidityPeriod,
   warnOfGroupAccess,
 } from './startup-checks.ts';
+import { shareTokenUses } from './token-uses.ts';
 import { waitForListenAddresses } from './wait-for-addresses.ts';
 
 /** How long the writer may take to close the database. */
@@ -274,6 +275,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
     analyze: (request) => apiServers.analyze(request),
     notReadyReason: () => apiServers.notReadyReason(),
     overview: singleFlight(() => collectOverview(node, apiServers)),
+    tokenUses: shareTokenUses(node, apiServers),
     material,
     runAudited,
     users,

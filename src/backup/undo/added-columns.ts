@@ -11,7 +11,7 @@ import type { Table } from './schema.ts';
 export type ColumnSources = readonly number[];
 
 /**
- * Returns undefined unless every column is kept with its name and affinity, and rows keep their keys.
+ * Returns undefined unless every column keeps its name and affinity, and every row its key.
  *
  * @param isInPlace the table has kept its pages
  */

@@ -3,9 +3,11 @@
 
 import { Command, Option } from '@commander-js/extra-typings';
 import { durationIn } from '#base/command-line/parsers.ts';
-import { CodedError } from '#base/errors.ts';
+import { report } from '#base/command-line/process-io.ts';
+import { CodedError, messageOf } from '#base/errors.ts';
 import { systemEffects } from '#base/io/effects.ts';
 import { formatTable } from '#base/text/table.ts';
+import { withLocalNode } from '#cli/cluster/admin-client.ts';
 import { describeOtherCredentials, printNotes } from '#cli/cluster/revocation-report.ts';
 import { jsonOption } from '#cli/options.ts';
 import type { TokenEntry } from '#security/auth/auth-file-schema.ts';
@@ -16,6 +18,8 @@ import { openUserStore } from './user-store.ts';
 
 /** A longer lifetime would defeat the purpose of expiry. */
 const parseTtlMs = durationIn('1m', '366d');
+
+const formatSecond = (ms: number): string => `${new Date(ms).toISOString().slice(0, 19)}Z`;
 
 const add = userCommand('add')
   .description('create a bearer token for a user')
@@ -33,8 +37,7 @@ const add = userCommand('add')
   .option('--note <TEXT>', 'a description of the token')
   .addHelpText('after', '\nExample: stockade user token add ci --ttl 90d')
   .action(async (name, { ttl, perms = [], note = '', ...options }) => {
-    const fromNow = (ms: number): string =>
-      `${new Date(systemEffects.clock.wallMs() + ms).toISOString().slice(0, 19)}Z`;
+    const fromNow = (ms: number): string => formatSecond(systemEffects.clock.wallMs() + ms);
     const expires = fromNow(ttl);
     const { id, token, digest } = newToken(systemEffects.random);
     const record: TokenEntry = {
@@ -57,18 +60,37 @@ const add = userCommand('add')
     process.stdout.write(`${token}\n`);
   });
 
+/** The last use of each token that the members know. It reports what they cannot know. */
+const askLastUses = async (data: string | undefined): Promise<ReadonlyMap<string, string>> => {
+  const known = await (data === undefined
+    ? 'no node is running'
+    : withLocalNode(data, (node) => node.tokenUses()).catch(messageOf));
+  if (typeof known === 'string') {
+    report(`the last uses are not known: ${known}`);
+    return new Map();
+  }
+  const { sinceMs, uses, unanswered } = known;
+  report(`a restart forgets uses, so some before ${formatSecond(sinceMs)} may be missing`);
+  if (unanswered.length > 0)
+    report(`${unanswered.join(', ')} did not answer, so the uses there are missing`);
+  return new Map(uses.map(({ id, atMs }) => [id, formatSecond(atMs)]));
+};
+
 const list = userCommand('list')
-  .description('list tokens by their ids')
+  .description('list tokens, with their last use')
   .argument('[NAME]', 'only those of this user')
   .addOption(jsonOption)
   .action(async (name, options) => {
-    const users = (await openUserStore(options)).read();
+    const store = await openUserStore(options);
+    const users = store.read();
     const selectedUsers = name === undefined ? users : [requireUser(users, name)];
+    const lastUses = await askLastUses(store.node);
     const tokens = selectedUsers.flatMap(({ username, tokens: userTokens = [] }) =>
       userTokens.map(({ id, expires, note = '', perms = [] }) => ({
         id,
         user: username,
         expires,
+        last_used: lastUses.get(id) ?? null,
         note,
         perms: perms.length === 0 ? ['all of its user'] : perms,
       })),
@@ -77,13 +99,14 @@ const list = userCommand('list')
       options.json
         ? `${JSON.stringify(tokens, null, 2)}\n`
         : formatTable([
-            ['TOKEN', 'USER', 'EXPIRES', 'PERMISSIONS', 'NOTE'],
-            ...tokens.map(({ id, user, expires, perms, note }) => [
+            ['TOKEN', 'USER', 'EXPIRES', 'PERMISSIONS', 'NOTE', 'LAST USED'],
+            ...tokens.map(({ id, user, last_used: lastUsed, expires, perms, note }) => [
               id,
               user,
               expires,
               perms.join(','),
               note,
+              lastUsed ?? '-',
             ]),
           ]),
     );

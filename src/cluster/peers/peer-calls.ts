@@ -16,6 +16,7 @@ import { clusterChangeSchema, memberSchema } from './cluster-change.ts';
 import { overviewSchema } from './overview-message.ts';
 import { profileSchema } from './profile-message.ts';
 import { purgeResultSchema, purgeStepSchema } from './purge-messages.ts';
+import { peerTokenUsesSchema } from './token-uses-message.ts';
 import { witnessRecordsSchema } from './witness-message.ts';
 
 interface PeerMethod {
@@ -172,6 +173,8 @@ export const peerCalls = {
   resetStatistics: define(46, none, none),
   /** From a voter: the peer's alarms, backups and running requests. */
   overview: define(47, none, overviewSchema),
+  /** From a voter: when tokens were last used at the peer. */
+  tokenUses: define(93, none, peerTokenUsesSchema, { replyBytes: 1024 * 1024 }),
   /** From a voter: cancel the request with this ID, and say what was found. */
   kill: define(48, text(256), Type.Enum(['killed', 'unknown', 'proposed', 'forwarded'])),
   /** From a voter: take this step of a purge. */

@@ -67,6 +67,7 @@ const calls: Rows<keyof typeof peerCalls> = {
   deniedDigest: voters,
   exchangeProfiles: voters,
   overview: voters,
+  tokenUses: voters,
   kill: voters,
   purge: voters,
   prepareCheck: voters,

@@ -118,7 +118,7 @@ export class Auth {
   readonly #jwtProofs = new LRUCache<string, JwtProof>({ max: cacheEntriesMax });
   /** By the ID of the signer. */
   readonly #signers = new Map<string, { principal: Principal; readOnly: Principal }>();
-  /** When each token was last presented, by ID. */
+  /** When each token was last used, by ID. */
   readonly #tokenUsedMs = new LRUCache<string, number>({ max: cacheEntriesMax });
   #users: ReadonlyMap<string, FileUser> = new Map();
   #credentials: readonly Credential[] = [];
@@ -228,6 +228,11 @@ export class Auth {
     return reload;
   }
 
+  /** The last use of each token. */
+  tokenUses(): { readonly id: string; readonly atMs: number }[] {
+    return Array.from(this.#tokenUsedMs, ([id, atMs]) => ({ id, atMs }));
+  }
+
   /** A message for each token that expires soon or has expired, and was used recently. */
   expiringTokens(): readonly string[] {
     const nowMs = this.#options.wallMs();
@@ -266,12 +271,12 @@ export class Auth {
     }
     const { token, principal } = entry;
     const { name } = principal;
-    this.#tokenUsedMs.set(token.id, this.#options.wallMs());
-    const login = loginOf('token', token.id, () =>
-      this.#tokens.get(token.id)?.token.digest === token.digest
-        ? this.currentPrincipal(name, token.id, address)
-        : undefined,
-    );
+    const login = loginOf('token', token.id, () => {
+      if (this.#tokens.get(token.id)?.token.digest !== token.digest) return undefined;
+      // A WebSocket or a stream presents its token only once, but keeps asking for its rights.
+      this.#tokenUsedMs.set(token.id, this.#options.wallMs());
+      return this.currentPrincipal(name, token.id, address);
+    });
     if (login !== undefined) return { kind: 'authenticated', login };
     return this.#reject(
       name,

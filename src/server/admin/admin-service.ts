@@ -31,12 +31,14 @@ import type { NodeDenials } from '#server/node-denials.ts';
 import type { NodeUsers } from '#server/node-users.ts';
 import type { Purge } from '#server/purge/purge.ts';
 import type { RaftNode } from '#server/raft-node.ts';
+import type { ClusterTokenUses } from '#server/token-uses.ts';
 import type { AuditedRunner } from './admin-socket.ts';
 import { collectSafetyReport } from './safety-report.ts';
 
 export interface AdminContext {
   readonly node: RaftNode;
   readonly overview: () => Promise<ClusterOverview>;
+  readonly tokenUses: () => Promise<ClusterTokenUses>;
   /** Why /readyz would respond with 503, or an empty string. */
   readonly notReadyReason: () => Promise<string>;
   readonly analyze: ApiServers['analyze'];
@@ -123,6 +125,8 @@ export const createAdminService = (channel: Channel, context: AdminContext) => {
       renewal.orderCertificates(request),
 
     getUsers: () => users.textToEdit(),
+
+    tokenUses: () => context.tokenUses(),
 
     /** Finds what statements would access, so that `stockade user` can check table rules. */
     analyze: context.analyze,

@@ -17,6 +17,7 @@ import { type AuditedRunner, openAdminSocket } from './admin-socket.ts';
 export interface AdminOptions {
   readonly node: RaftNode;
   readonly overview: AdminContext['overview'];
+  readonly tokenUses: AdminContext['tokenUses'];
   readonly notReadyReason: AdminContext['notReadyReason'];
   readonly analyze: AdminContext['analyze'];
   readonly material: () => PeerMaterial;
@@ -61,6 +62,7 @@ export const openAdmin = async (options: AdminOptions): Promise<OpenAdmin> => {
       admission,
       users,
       denials: options.denials,
+      tokenUses: options.tokenUses,
       renewal,
       purge,
       runAudited,

@@ -7,6 +7,7 @@ import { amount, bytes, fields, flag, ignored, shapeOf, text } from '#base/json/
 import { count } from '#base/json/shapes.ts';
 import { samplesSchema } from '#base/telemetry/sample-schema.ts';
 import { statisticsSchema } from '#base/telemetry/statement-schemas.ts';
+import { tokenUsesSchema } from '#cluster/peers/token-uses-message.ts';
 import { runningQuerySchema } from '#http/service/query-schema.ts';
 import { resultSchema } from '#protocol/authorization-schema.ts';
 import {
@@ -44,6 +45,7 @@ export const apiServerChecks: ChildChecks<ApiService, NodeService & HostService>
     resetStatistics: ignored,
     samples: shapeOf(samplesSchema),
     expiries: shapeOf(expiriesSchema),
+    tokenUses: shapeOf(tokenUsesSchema),
     queries: shapeOf(Type.Array(runningQuerySchema)),
     kill: shapeOf(Type.Enum(['killed', 'unknown', 'proposed', 'forwarded'])),
     giveNotice: ignored,

@@ -223,6 +223,7 @@ const openApiServer = async (
       tokens: auth.expiringTokens(),
       issuers: auth.unreachableIssuers(),
     }),
+    tokenUses: () => ({ sinceMs: performance.timeOrigin, uses: auth.tokenUses() }),
     setView: (view) => {
       backend.update(view, machineMs);
       // Views come several times a second.

@@ -203,6 +203,10 @@ export class ApiServers {
     return this.#callAll((server) => server.expiries());
   }
 
+  tokenUses() {
+    return this.#callAll((server) => server.tokenUses());
+  }
+
   /** The statement statistics of each server. */
   statistics() {
     return this.#callAll((server) => server.statistics());

@@ -3,6 +3,7 @@
 import { toCodedError } from '#base/errors.ts';
 import { invariant } from '#base/invariant.ts';
 import type { Sample } from '#base/telemetry/exposition.ts';
+import type { TokenUses } from '#cluster/peers/token-uses-message.ts';
 import type { ReaderPool } from '#db/workers/reader/reader-pool.ts';
 import type { TemporaryFiles } from '#db/workers/reader/temporary-charges.ts';
 import type { ApiServer } from '#http/api-server.ts';
@@ -22,6 +23,7 @@ export interface RunningApiServer {
   readonly readers: ReaderPool;
   readonly samples: () => readonly Sample[];
   readonly expiries: () => Expiries;
+  readonly tokenUses: () => TokenUses;
   readonly reload: () => Promise<string>;
   readonly replaceUsers: (text: string) => UsersReply;
 }
@@ -96,6 +98,7 @@ export const createApiService = (
     statistics: () => started().apiServer.statistics.list(),
     resetStatistics: () => started().apiServer.statistics.reset(),
     expiries: () => started().expiries(),
+    tokenUses: () => started().tokenUses(),
     queries: () => started().apiServer.queries(),
     kill: (id: string) => started().apiServer.kill(id),
 

@@ -29,7 +29,7 @@ export const watchEmptyStart = (
     const store = readStoreSettings(path, await readStoreFile());
     using job = startFetchJob({});
     const newest = await job.calls.findNewestBackup({ store });
-    // The consent names a backup, so one that was left in the settings does not cover the next loss.
+    // The consent names a backup, so a forgotten one does not cover the next loss.
     if (newest === undefined || newest === beginEmptyAfter) return undefined;
     return `all nodes are empty, but the store has backups. To restore them, restart the nodes with backup.auto.rebuild=true. To begin empty, restart them with backup.auto.beginEmptyAfter=${newest} (the newest in ${describeStore(store)})`;
   };

@@ -409,6 +409,25 @@ test('check validates the file like a server and reports the line', async (conte
   assert.match(wrong.stderr, /line 1: the password is not a bcrypt hash/);
 });
 
+test('the auth file and a secret are what the person sees, in each encoding', async (context) => {
+  const { directory, file, user, userOf } = setUp(context);
+  const secret = join(directory, 'saved');
+  for (const [name, encode] of Object.entries(encodings)) {
+    writeFileSync(file, encode(JSON.stringify([root])));
+    assert.equal((await user('check')).code, 0, name);
+    writeFileSync(secret, encode('tökén \r\n'), { mode: 0o600 });
+    assert.equal(await readSecretFile(secret), 'tökén ', name);
+    const connect = () => resolveConnection({ server: 'https://localhost', tokenFile: secret });
+    await assert.rejects(connect(), { code: 'usage', message: /is not a token/ });
+    writeFileSync(secret, encode('token \r\n'));
+    assert.equal((await connect()).authorization, 'Bearer token', name);
+  }
+  await user('add app --perms query --password-file SECRET', `\ufeff${goodPassword}\r\n`);
+  assert.ok(compareSync(goodPassword, userOf('app').password));
+  writeFileSync(file, `// our users\n${JSON.stringify([root])}`);
+  assert.match((await user('check')).stderr, /line 1: JSON has no comments/);
+});
+
 test('the group and each command have help, and a mistyped command gets a suggestion', () => {
   assert.match(runProcess(['user', '--help']).stdout, /token +add, list or revoke/);
   assert.match(runProcess(['user', 'add', '--help']).stdout, /Usage: stockade user add .*<NAME>/);
@@ -439,6 +458,9 @@ code = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
 sys.stdout.buffer.write(shown + b'|exit %d' % code)
 `;
 
+import { resolveConnection } from '#cli/client/connection-options.ts';
+import { readSecretFile } from '#cli/users/secret-input.ts';
+import { encodings } from '#test/support/encodings.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 
 test(

@@ -106,6 +106,17 @@ test('invalid YAML, duplicate keys and lists are refused', () => {
   }
 });
 
+test('a section may have only comments, and a list of addresses may be a YAML list', () => {
+  const parse = (more: string) =>
+    parseConfig(sources({ file: { path: '/x/node.yaml', text: minimalYaml + more } }));
+  assert.deepEqual(parse('db:\n  # maxBytes: 1GB\n').db, parse('').db);
+  assert.deepEqual(
+    parse('cluster:\n  join:\n    - a:4002\n    - b:4002\n').cluster,
+    parse('cluster:\n  join: a:4002,b:4002\n').cluster,
+  );
+  assert.throws(() => parse('bd:\n  # maxBytes: 1GB\n'), /there is no setting bd/);
+});
+
 test('the version matches package.json', () => {
   const manifest: unknown = JSON.parse(
     readFileSync(new URL('../../package.json', import.meta.url), 'utf8'),

@@ -22,6 +22,7 @@ export const slowTests = [
   'cli/atomic-directory',
   'cli/command-line',
   'cli/damaged-files',
+  'cli/shell/import',
   'cli/systemd',
   'cli/up-keys',
   'cli/users',

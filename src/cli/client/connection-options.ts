@@ -175,13 +175,20 @@ const readPassword = async (user: string, file: string): Promise<string> => {
   });
 };
 
+/** @throws CodedError `usage` if the file's first line cannot be a token */
+const readToken = async (file: string): Promise<string> => {
+  const token = (await readSecretFile(resolve(file))).trim();
+  if (/^[!-~]+$/.test(token)) return token;
+  throw new CodedError('usage', `the first line of ${file} is not a token`, {
+    hint: 'A token is one word of ASCII characters. Save it again, with nothing before it.',
+  });
+};
+
 const buildAuthorization = async (
   options: ConnectionOptions,
   defaults: ServerDefaults,
 ): Promise<string | undefined> => {
-  if (options.tokenFile !== undefined) {
-    return `Bearer ${await readSecretFile(resolve(options.tokenFile))}`;
-  }
+  if (options.tokenFile !== undefined) return `Bearer ${await readToken(options.tokenFile)}`;
   // A password would take the place of the certificate's user.
   const user = options.user ?? (options.certificate === undefined ? defaults.user : '');
   if (user === '') return undefined;

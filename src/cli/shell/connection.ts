@@ -42,7 +42,7 @@ export interface ShellConnection {
    *
    * @throws CodedError if the request fails as a whole
    */
-  writeAtomically(statement: string, values: readonly string[]): Promise<ShellResult>;
+  writeAtomically(statement: string, values: readonly (string | null)[]): Promise<ShellResult>;
 }
 
 /** The error for input other than ROLLBACK while the transaction is `lost`. */

@@ -147,10 +147,13 @@ const dump: Run = async (session, file = '-', tables = '') => {
 
 const redirect =
   (scope: 'output' | 'once'): Run =>
-  (session, file = 'stdout') => {
+  async (session, ...args) => {
+    const [file = 'stdout', ...extra] = args.filter((word) => !/^--?bom$/.test(word));
     // In sqlite3 these begin an option or a pipe to a program. Neither must become a file's name.
-    if (/^[-|]/.test(file)) throw invalidArguments;
-    return session.redirect(file, scope);
+    if (/^[-|]/.test(file) || extra.length > 0) throw invalidArguments;
+    await session.redirect(file, scope);
+    // Without this mark, Excel does not read a file as UTF-8.
+    if (args.some((word) => word.startsWith('-'))) await session.write('\ufeff');
   };
 
 const exit: Run = (session, code = '0') => {
@@ -221,8 +224,8 @@ const sqliteCommands: readonly DotCommand[] = [
   ['.indices [TABLE]', 'the same as .indexes', indexes],
   ['.mode [MODE] [TABLE]', modes.join(', '), mode],
   ['.nullvalue TEXT', 'print TEXT for NULL', nullValue],
-  ['.output [FILE]', 'write results to FILE; without FILE, print them again', redirect('output')],
-  ['.once FILE', 'write the results of the next command to FILE', redirect('once')],
+  ['.output [--bom] [FILE]', 'write results to FILE, or print them again', redirect('output')],
+  ['.once [--bom] FILE', 'write the next results to FILE; --bom is for Excel', redirect('once')],
   ['.print [TEXT...]', 'print text', print],
   ['.quit', 'end this script, or exit the shell', exit],
   [
@@ -272,7 +275,7 @@ const alternatives: Readonly<Record<string, string>> = {
   'clone save': 'Use .backup FILE.',
   'connection databases open': 'A cluster has one database. Choose the cluster with --server.',
   'eqp explain scanstats stats trace': 'Use EXPLAIN QUERY PLAN, .timer on or `stockade top`.',
-  'excel www': 'Use .mode csv and .once FILE.',
+  'excel www': 'Use .mode csv and .once --bom FILE.',
   expvar: 'Metrics are available at /metrics.',
   'extensions load': 'The server loads extensions: see docs/guides/extensions.md.',
   forcewrites: 'The server detects writes automatically.',

@@ -4,8 +4,10 @@
 import { resolve } from 'node:path';
 import { inform } from '#base/command-line/process-io.ts';
 import { CodedError } from '#base/errors.ts';
-import { foldCase, quoteName } from '#db/sql/names.ts';
+import { quoteName } from '#db/sql/names.ts';
 import { type CsvRecord, lineCountOf, readCsvRecords } from './csv-records.ts';
+import { type ImportPlan, planImport, sampleCount } from './import-plan.ts';
+import { findTable, type ImportTable } from './import-table.ts';
 import { readInputFile } from './script.ts';
 import type { ShellSession } from './session.ts';
 import { mayHaveRun } from './stream-connection.ts';
@@ -20,17 +22,15 @@ const progressIntervalMs = 1000;
 const rowErrorCodes = /^SQLITE_(?:CONSTRAINT|MISMATCH|TOOBIG|ERROR)$/;
 
 interface Row {
-  readonly line: number;
-  readonly fields: readonly string[];
-  /** The number of records before it in the file. */
-  readonly index: number;
+  readonly record: CsvRecord;
+  readonly values: readonly (string | null)[];
 }
 
 interface ImportOptions {
   readonly path: string;
   readonly table: string;
   /** Records to ignore at the start of the file. */
-  readonly skip: number;
+  readonly skip: number | undefined;
   /** `--csv`: ignore the separators of the session. */
   readonly isCsv: boolean;
 }
@@ -50,7 +50,7 @@ const parseArguments = (args: readonly string[]): ImportOptions => {
     throw new CodedError('usage', 'invalid arguments for .import', { hint });
   }
   const isCsv = args.some((word) => /^--?csv$/.test(word));
-  return { path: resolve(file), table, skip: Number(skip), isCsv };
+  return { path: resolve(file), table, skip: skipAt < 0 ? undefined : Number(skip), isCsv };
 };
 
 /** Runs `.import`. @throws CodedError whose hint says what was imported */
@@ -84,45 +84,28 @@ export const importCsv = async (
   }
 };
 
-const badLine = (line: number, reason: string): CodedError =>
-  new CodedError('bad_request', `line ${line}: ${reason}`);
-
 const describeLines = (first: Row | undefined, last: Row | undefined): string => {
-  const lastLine = last === undefined ? 0 : last.line + lineCountOf(last.fields) - 1;
-  return first?.line === lastLine ? `line ${lastLine}` : `lines ${first?.line} to ${lastLine}`;
+  const firstLine = first?.record.line;
+  const lastLine = last === undefined ? 0 : last.record.line + lineCountOf(last.record.fields) - 1;
+  return firstLine === lastLine ? `line ${lastLine}` : `lines ${firstLine} to ${lastLine}`;
 };
 
-/** The CREATE TABLE that sqlite3 makes of a header, with its layout, which `.schema` shows. */
-const tableDefinitionOf = (table: string, header: readonly string[]): string => {
-  const columnsPerLine = 4;
-  const foldedNames = header.map(foldCase);
-  const columns = foldedNames.map((folded, at) => {
-    const isDuplicate = foldedNames.indexOf(folded) !== foldedNames.lastIndexOf(folded);
-    const name = header[at] || '?';
-    const uniqueName = isDuplicate ? `${name}_${at + 1}` : name;
-    const column = `${quoteName(uniqueName)} TEXT`;
-    if (at === 0) return column;
-    return at % columnsPerLine === 0 ? `\n ${column}` : ` ${column}`;
-  });
-  return `CREATE TABLE ${quoteName(table)}(\n${columns.join()})`;
-};
-
-/** For example `(?,?,NULL)` for two fields and three columns. */
-const placeholdersFor = (fieldCount: number, columnCount: number): string => {
-  const values = Array.from({ length: columnCount }, (_, at) => (at < fieldCount ? '?' : 'NULL'));
-  return `(${values.join()})`;
-};
+const countOf = (count: number, noun: string): string =>
+  `${count} ${noun}${count === 1 ? '' : 's'}`;
 
 /** One run of `.import`. It tracks its progress, so that an error can say how to continue. */
 class Import {
   readonly #session: ShellSession;
   readonly #options: ImportOptions;
   readonly #interruptsBefore: number;
-  /** Undefined until the table exists. */
-  #columnCount: number | undefined;
+  /** Undefined if the import creates it. */
+  #table: ImportTable | undefined;
+  /** The first of the skipped records and of the others, from which the plan is made. */
+  readonly #start: Record<'skipped' | 'taken', CsvRecord[]> = { skipped: [], taken: [] };
+  #plan: ImportPlan | undefined;
   #batch: Row[] = [];
   #batchCharacters = 0;
-  #isTableNew = false;
+  #emptyCount = 0;
   #firstImported: Row | undefined;
   #lastImported: Row | undefined;
   /** The records up to the last imported one: the `--skip` with which a second run continues. */
@@ -141,33 +124,37 @@ class Import {
   }
 
   async run(): Promise<void> {
-    let index = -1;
-    const { path, isCsv } = this.#options;
+    const { path, table, skip, isCsv } = this.#options;
     const { format } = this.#session;
     // In the mode csv, sqlite3's `.import` changes the row separator from CRLF to LF for good.
     // Without the same side effect, a script's later export would differ from that of sqlite3.
     if (format.style === 'sqlite3' && format.mode === 'csv' && !isCsv)
       format.rowSeparator = format.rowSeparator?.replace('\r\n', '\n') ?? '\n';
-    const separators = isCsv ? { separator: ',' } : format;
-    this.#columnCount = await this.#countColumns();
-    // A file named .csv is not taken for one with bars just because they would fit the table.
-    const width = /\.csv$/i.test(path) ? undefined : this.#columnCount;
+    this.#table = await findTable(this.#session, table);
     // `importCsv` puts the path before each error, so the file is called "it" here.
-    for await (const records of readCsvRecords(readInputFile(path, 'it'), separators, width)) {
-      for (const record of records) {
-        index += 1;
-        if (record.kind === 'bad' || index >= this.#options.skip) await this.#add(record, index);
-      }
+    const chunks = readCsvRecords(readInputFile(path, 'it'), {
+      ...(isCsv ? { separator: ',' } : format),
+      path,
+      skip,
+      isTabsMode: format.mode === 'tabs',
+      isTableNew: this.#table === undefined,
+    });
+    try {
+      for await (const records of chunks) for (const record of records) await this.#add(record);
+    } finally {
+      // The rows before a bad line are imported too. An error among them comes first.
+      await this.#begin().finally(() => this.#flush());
     }
-    await this.#flush();
   }
 
   get summary(): string {
-    const rows = `${this.rowCount} ${this.rowCount === 1 ? 'row' : 'rows'}`;
     const lines =
       this.rowCount === 0 ? '' : ` (${describeLines(this.#firstImported, this.#lastImported)})`;
-    const table = `${this.#isTableNew ? 'the new table ' : ''}${this.#options.table}`;
-    const notes = [`imported ${rows}${lines} into ${table}`];
+    const isTableNew = this.#table === undefined && this.#plan !== undefined;
+    const table = `${isTableNew ? 'the new table ' : ''}${this.#options.table}`;
+    const notes = [`imported ${countOf(this.rowCount, 'row')}${lines} into ${table}`];
+    notes.push(...(this.#plan?.notes ?? []));
+    if (this.#emptyCount > 0) notes.push(`left out ${countOf(this.#emptyCount, 'empty row')}`);
     const diverted = this.rowCount - this.#insertedCount;
     if (diverted > 0) notes.push(`${diverted} of them went to a trigger or were ignored`);
     if (this.#session.connection.transaction === 'open') notes.push('not committed yet');
@@ -184,52 +171,43 @@ class Import {
     return `${this.summary}; to continue, use --skip ${this.#doneCount}`;
   }
 
-  async #add(record: CsvRecord, index: number): Promise<void> {
-    if (record.kind === 'bad') {
-      await this.#flush();
-      throw badLine(record.line, record.reason);
+  async #add(record: CsvRecord): Promise<void> {
+    const { skipped, taken } = this.#start;
+    if (record.index < (this.#options.skip ?? 0)) {
+      if (!record.isEmpty && skipped.length < sampleCount) skipped.push(record);
+    } else if (record.isEmpty) {
+      this.#emptyCount += 1;
+    } else if (this.#plan !== undefined) {
+      await this.#addRow(record, this.#plan);
+    } else if (taken.push(record) >= sampleCount) {
+      await this.#begin();
     }
+  }
+
+  /** Makes the plan, and adds the records that have waited for it. */
+  async #begin(): Promise<void> {
+    const { skipped, taken } = this.#start;
+    const [first, ...following] = taken.splice(0);
+    if (first === undefined) return;
+    const start = { skipped, first, following, skip: this.#options.skip };
+    const plan = await planImport(this.#session, this.#options.table, this.#table, start);
+    this.#plan = plan;
+    if (this.#table === undefined) this.#doneCount = first.index + 1;
+    for (const record of [first, ...following])
+      if (record !== plan.headings) await this.#addRow(record, plan);
+  }
+
+  async #addRow(record: CsvRecord, { valuesOf }: ImportPlan): Promise<void> {
     const { line, fields } = record;
-    // Only in a table of one column can an empty line be a row.
-    const isEmptyLine = fields.length === 1 && fields[0] === '';
-    if (isEmptyLine && this.#columnCount !== 1) return;
-    if (this.#columnCount === undefined) {
-      await this.#createTable(fields, line);
-      this.#doneCount = index + 1;
-      return;
+    const values = valuesOf(record);
+    if (fields.length < values.length) {
+      const counts = `expected ${values.length} columns but found ${fields.length}`;
+      inform(`${this.#options.path}:${line}: ${counts} - filling the rest with NULL`);
     }
-    if (fields.length !== this.#columnCount) {
-      const remedy =
-        fields.length < this.#columnCount ? 'filling the rest with NULL' : 'extras ignored';
-      const counts = `expected ${this.#columnCount} columns but found ${fields.length}`;
-      inform(`${this.#options.path}:${line}: ${counts} - ${remedy}`);
-    }
-    this.#batch.push({ line, fields, index });
+    this.#batch.push({ record, values });
     for (const field of fields) this.#batchCharacters += field.length;
-    const isFull = this.#batch.length * this.#columnCount >= batchValuesMax;
+    const isFull = this.#batch.length * values.length >= batchValuesMax;
     if (isFull || this.#batchCharacters >= batchCharactersMax) await this.#flush();
-  }
-
-  /**
-   * Undefined if there is no such table. Reading the schema would need the permission `query`, so
-   * this inserts zero rows of one value, and takes the count from SQLite's error.
-   */
-  async #countColumns(): Promise<number | undefined> {
-    const table = quoteName(this.#options.table);
-    const probe = await this.#session.run(`INSERT INTO ${table} SELECT NULL WHERE 0`);
-    if (probe.kind !== 'failed') return 1;
-    if (probe.message.startsWith('no such table')) return undefined;
-    const width = / has (\d+) columns but 1 values/.exec(probe.message)?.[1];
-    if (width === undefined) throw new CodedError('bad_request', probe.message);
-    return Number(width);
-  }
-
-  /** As in sqlite3, the first record names the columns. */
-  async #createTable(fields: readonly string[], line: number): Promise<void> {
-    const created = await this.#session.run(tableDefinitionOf(this.#options.table, fields));
-    if (created.kind === 'failed') throw badLine(line, created.message);
-    this.#isTableNew = true;
-    this.#columnCount = fields.length;
   }
 
   async #flush(): Promise<void> {
@@ -246,10 +224,11 @@ class Import {
     if (first === undefined || last === undefined) return;
     const { connection, interrupts } = this.#session;
     if (interrupts > this.#interruptsBefore) throw new CodedError('killed', 'interrupted');
-    const width = this.#columnCount ?? 0;
-    const tuples = rows.map(({ fields }) => placeholdersFor(fields.length, width));
-    const statement = `INSERT INTO ${quoteName(this.#options.table)} VALUES ${tuples.join()}`;
-    const values = rows.flatMap(({ fields }) => fields.slice(0, width));
+    const names = this.#plan?.names?.map(quoteName).join();
+    const into = `${quoteName(this.#options.table)}${names === undefined ? '' : `(${names})`}`;
+    const tuple = `(${first.values.map(() => '?').join()})`;
+    const statement = `INSERT INTO ${into} VALUES ${rows.map(() => tuple).join()}`;
+    const values = rows.flatMap((row) => row.values);
     const result = await connection.writeAtomically(statement, values).catch((error: unknown) => {
       if (error instanceof CodedError && mayHaveRun(error)) this.#uncertain = rows;
       throw error;
@@ -257,7 +236,7 @@ class Import {
     if (result.kind !== 'failed') {
       this.#firstImported ??= first;
       this.#lastImported = last;
-      this.#doneCount = last.index + 1;
+      this.#doneCount = last.record.index + 1;
       this.rowCount += rows.length;
       if (result.kind === 'done') this.#insertedCount += result.changes;
       return;

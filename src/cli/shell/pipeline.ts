@@ -30,13 +30,13 @@ export interface PipelineResponse {
   )[];
 }
 
-const statementOf = (sql: string, values: readonly string[]): object => ({
+const statementOf = (sql: string, values: readonly (string | null)[]): object => ({
   sql,
-  args: values.map((value) => ({ type: 'text', value })),
+  args: values.map((value) => (value === null ? { type: 'null' } : { type: 'text', value })),
 });
 
-/** A request that runs one statement. `values` are bound to its `?` parameters as text. */
-export const executeRequest = (sql: string, values: readonly string[] = []): object => ({
+/** A request that runs one statement. `values` are bound to its `?` parameters. */
+export const executeRequest = (sql: string, values: readonly (string | null)[] = []): object => ({
   type: 'execute',
   stmt: statementOf(sql, values),
 });
@@ -48,7 +48,7 @@ const atomicStep = { begin: 0, statement: 1, commit: 2 };
  * Like `executeRequest`, in a transaction of its own. The server recognizes this form and runs it
  * as one write. Separate requests for BEGIN and COMMIT would need the permission `transaction`.
  */
-export const atomicRequest = (sql: string, values: readonly string[]): object => {
+export const atomicRequest = (sql: string, values: readonly (string | null)[]): object => {
   const succeeded = (step: number): object => ({ type: 'ok', step });
   const steps = [
     { stmt: { sql: 'BEGIN' } },

@@ -23,13 +23,13 @@ export class SingleStatements implements ShellConnection {
     return this.#send(`level=${level}&raw_values`, statement, signal);
   }
 
-  writeAtomically(statement: string, values: readonly string[]): Promise<ShellResult> {
+  writeAtomically(statement: string, values: readonly (string | null)[]): Promise<ShellResult> {
     return this.#send('transaction', [statement, ...values]);
   }
 
   async #send(
     query: string,
-    statement: string | readonly string[],
+    statement: string | readonly (string | null)[],
     signal?: AbortSignal,
   ): Promise<ShellResult> {
     const request = { path: `${this.#path}?${query}`, body: JSON.stringify([statement]), signal };

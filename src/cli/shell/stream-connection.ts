@@ -83,7 +83,10 @@ export class StreamConnection implements ShellConnection {
     return result;
   }
 
-  async writeAtomically(statement: string, values: readonly string[]): Promise<ShellResult> {
+  async writeAtomically(
+    statement: string,
+    values: readonly (string | null)[],
+  ): Promise<ShellResult> {
     if (this.transaction === 'lost') throw transactionLost();
     if (this.transaction === 'none') return this.#send(atomicRequest(statement, values));
     // ON CONFLICT FAIL would keep the rows before the bad one. The savepoint undoes them.

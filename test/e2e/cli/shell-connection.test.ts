@@ -213,10 +213,10 @@ test('read levels, the values of JSON and large results are those of /db/query',
 test('.import stops at a bad line, and has imported exactly the rows before it', async () => {
   const good = 'id,text\r\n1,"a\r\nb"\r\n\r\n2,c\r\n';
   const cases = [
-    ['x\n9,z', 'datatype mismatch'],
+    ['x,y\n9,z', '"x" is not a number for the INTEGER column id'],
     ['3,"open\n9,z', 'a quote is not closed'],
     ['3,"a"b\n9,z', 'a quoted field continues'],
-    ['3,M\xfcller\n9,z', 'it is not valid UTF-8'],
+    ['3,M\xfcller\n9,z', 'it is not valid UTF-8 or UTF-16'],
     [`3,"${'x'.repeat(5 * 2 ** 20)}"\n`, 'the record is larger'],
     ['1,again\n9,z', 'UNIQUE constraint failed'],
   ] as const;
@@ -235,7 +235,7 @@ test('.import stops at a bad line, and has imported exactly the rows before it',
   );
   assert.equal(stdout, 'v\r\n1+2\r\n'.repeat(cases.length + 1), stderr);
   for (const [at, [, reason]] of cases.entries()) {
-    const report = `imported 2 rows \\(lines 2 to 5\\) into bad${at}; to continue, use --skip 4`;
+    const report = `imported 2 rows \\(lines 2 to 5\\) into bad${at}; left out 1 empty row; to continue, use --skip 4`;
     assert.match(stderr, new RegExp(`line 6: ${reason}.*\n  ${report}`));
   }
   assert.match(stderr, /into bad5; not committed yet/);

@@ -368,7 +368,8 @@ test("peers.json is parsed in rqlite's format, and errors name the problem", () 
   );
   assert.equal(read('[{"id":"n1","address":"h:1","non_voter":true}]')[0]?.voter, false);
   for (const [text, reason] of [
-    ['[', /line 1: a value is missing/],
+    ['[', /line 1: .*missing/],
+    ['[{"id":"n1","address":"h:1","nonvoter":true}]', /"nonvoter"/],
     ['[]', /an array of 1 or more items/],
     ['[{"address":"h:1"}]', /"id" is missing/],
     ['[{"id":"n1","address":"h"}]', /"address" must be host:port/],

@@ -1,0 +1,62 @@
+// The table that `.import` fills: its columns, or how it is created.
+import { CodedError } from '#base/errors.ts';
+import { foldCase, quoteName } from '#db/sql/names.ts';
+import type { ShellSession } from './session.ts';
+
+export interface ImportColumn {
+  readonly name: string;
+  /** As declared. Empty if it has none, or if the user may not read it. */
+  readonly type: string;
+}
+
+export interface ImportTable {
+  readonly width: number;
+  /** Undefined for a user who may not read the schema. */
+  readonly columns: readonly ImportColumn[] | undefined;
+}
+
+/** Undefined if there is no such table. @throws CodedError if the user may not insert into it */
+export const findTable = async (
+  session: ShellSession,
+  name: string,
+): Promise<ImportTable | undefined> => {
+  // Reading the schema needs the permission `query`. So this inserts zero rows of one value, and
+  // takes the width from SQLite's error.
+  const probe = await session.run(`INSERT INTO ${quoteName(name)} SELECT NULL WHERE 0`);
+  const failure = probe.kind === 'failed' ? probe.message : undefined;
+  if (failure?.startsWith('no such table')) return undefined;
+  const width = failure === undefined ? 1 : / has (\d+) columns but 1 values/.exec(failure)?.[1];
+  if (width === undefined) throw new CodedError('bad_request', String(failure));
+  const info = session.connection.keepsState
+    ? await session.run(`PRAGMA table_info(${quoteName(name)})`)
+    : undefined;
+  const rows = info?.kind === 'rows' ? info.rows : [];
+  const columns = rows.map(([, column, type]) => ({ name: String(column), type: String(type) }));
+  return { width: Number(width), columns: columns.length > 0 ? columns : undefined };
+};
+
+/** Whether a table has all these columns. It asks in a way that needs only `execute`. */
+export const hasColumns = async (
+  session: ShellSession,
+  table: string,
+  names: readonly string[],
+): Promise<boolean> => {
+  const into = `${quoteName(table)}(${names.map(quoteName).join()})`;
+  const probe = await session.run(`INSERT INTO ${into} SELECT ${names.map(() => 'NULL')} WHERE 0`);
+  return probe.kind !== 'failed';
+};
+
+/** The CREATE TABLE that sqlite3 makes of headings, with its layout, which `.schema` shows. */
+export const tableDefinitionOf = (table: string, headings: readonly string[]): string => {
+  const columnsPerLine = 4;
+  const foldedNames = headings.map(foldCase);
+  const columns = foldedNames.map((folded, at) => {
+    const isDuplicate = foldedNames.indexOf(folded) !== foldedNames.lastIndexOf(folded);
+    const name = headings[at] || '?';
+    const uniqueName = isDuplicate ? `${name}_${at + 1}` : name;
+    const column = `${quoteName(uniqueName)} TEXT`;
+    if (at === 0) return column;
+    return at % columnsPerLine === 0 ? `\n ${column}` : ` ${column}`;
+  });
+  return `CREATE TABLE ${quoteName(table)}(\n${columns.join()})`;
+};

@@ -10,6 +10,7 @@ import {
 } from '#base/io/file-system.ts';
 import { type FileEffects, writeNewFile } from '#base/io/write-file-atomically.ts';
 import { readPublicText } from '#config/data-directory/node-files.ts';
+import { readPem } from '#config/data-directory/pem-files.ts';
 import { type Holder, profiles } from './pki/holder.ts';
 
 /** The paths of `node.crt`, `https.crt` or `user.NAME.crt` and the related files. */
@@ -31,6 +32,9 @@ export const keyPathOf = (certificate: string): string =>
 export const exists = (path: string): boolean => systemFiles.status(path) !== undefined;
 
 export const readText = (path: string): string => readPublicText(path, systemFiles);
+
+/** The blocks of a certificate, a request or a key. */
+export const readPemFile = (path: string): string => readPem(path, systemFiles);
 
 /** The paths of a directory's entries, or undefined if `path` is no directory or link to one. */
 export const entriesOf = (path: string): string[] | undefined => {

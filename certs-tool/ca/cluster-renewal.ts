@@ -15,8 +15,9 @@ import {
   type Report,
   type Survey,
 } from '#cluster/renewal/renewal-messages.ts';
-import { type AuthorityKind, backdateMs, certificateBlocksIn } from '#security/tls/certificate.ts';
+import { type AuthorityKind, backdateMs } from '#security/tls/certificate.ts';
 import { dayMs } from '#security/tls/certificate-expiry.ts';
+import { certificateBlocksIn } from '#security/tls/pem.ts';
 import type { AuthorityDirectory } from './directory.ts';
 import { provenHosts } from './proven-hosts.ts';
 

@@ -10,7 +10,7 @@ import { systemEffects } from '#base/io/effects.ts';
 import { publicFileMode, systemFiles } from '#base/io/file-system.ts';
 import { isProcessAlive } from '#base/io/proc.ts';
 import { replaceFiles, writeNewFile } from '#base/io/write-file-atomically.ts';
-import { ensureDirectory, exists, readText } from '#certs-tool/files.ts';
+import { ensureDirectory, exists, readPemFile, readText } from '#certs-tool/files.ts';
 import type { Validity } from '#certs-tool/pki/authority.ts';
 import {
   createAuthority,
@@ -21,6 +21,7 @@ import { formatHolder, type Holder, profiles } from '#certs-tool/pki/holder.ts';
 import { altNamesOf, parseCertificate, parseCertificates } from '#certs-tool/pki/parse.ts';
 import { isSealedKey, sealKey, unsealKey } from '#certs-tool/pki/sealed-key.ts';
 import { readPrivateText } from '#config/data-directory/node-files.ts';
+import { readPrivatePem } from '#config/data-directory/pem-files.ts';
 import { newPrivateKey } from '#security/tls/build-certificate.ts';
 import {
   type AuthorityKind,
@@ -183,7 +184,7 @@ export class AuthorityDirectory {
 
   /** The certificate of a generation, as PEM. */
   certificate(kind: AuthorityKind, generation = this.state(kind).issuing): string {
-    return readText(this.generationPath(kind, generation, 'crt'));
+    return readPemFile(this.generationPath(kind, generation, 'crt'));
   }
 
   /**
@@ -194,7 +195,7 @@ export class AuthorityDirectory {
   key(kind: AuthorityKind, generation = this.state(kind).issuing): string {
     const path = this.generationPath(kind, generation, 'key');
     requireOwnerOnly(path);
-    const text = readPrivateText(path, systemFiles);
+    const text = readPrivatePem(path, systemFiles);
     if (!isSealedKey(text)) return text;
     if (this.#passphrase === undefined) {
       throw new CodedError('certificate_invalid', 'the CA key is encrypted with a passphrase', {

@@ -6,7 +6,7 @@ import { setTimeout } from 'node:timers/promises';
 import { CodedError } from '#base/errors.ts';
 import { followLink, publicFileMode, systemFiles } from '#base/io/file-system.ts';
 import { replaceFiles } from '#base/io/write-file-atomically.ts';
-import { exists, keyPathOf, readText } from '#certs-tool/files.ts';
+import { exists, keyPathOf, readPemFile } from '#certs-tool/files.ts';
 import { holderOf } from '#certs-tool/pki/holder.ts';
 import { parseCertificate } from '#certs-tool/pki/parse.ts';
 import type { Report, Survey } from '#cluster/renewal/renewal-messages.ts';
@@ -199,7 +199,7 @@ const requireUsersRenewed = (authority: AuthorityDirectory, generation: number):
 const renewAdministrator = (authority: AuthorityDirectory): void => {
   const path = join(dirname(authority.path), 'admin.crt');
   if (!exists(path) || !exists(keyPathOf(path))) return;
-  const current = parseCertificate(readText(path));
+  const current = parseCertificate(readPemFile(path));
   const holder = holderOf(current);
   const serial = current.serialNumber.toLowerCase();
   const isRenewable =

@@ -5,7 +5,7 @@ import { Command } from '@commander-js/extra-typings';
 import { CodedError } from '#base/errors.ts';
 import { formatTableLines } from '#base/text/table.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
-import { readText } from '#certs-tool/files.ts';
+import { readPemFile } from '#certs-tool/files.ts';
 import { parseCsr } from '#certs-tool/pki/csr.ts';
 import { formatHolder, holderOf } from '#certs-tool/pki/holder.ts';
 import {
@@ -16,6 +16,7 @@ import {
   parsePrivateKey,
 } from '#certs-tool/pki/parse.ts';
 import { keyPinOf, publicKeyPinOf, purpose } from '#security/tls/certificate.ts';
+import { type PemBlock, pemBlocksIn } from '#security/tls/pem.ts';
 import { authorityOption, jsonOption } from './options.ts';
 import { formatDate, formatFields, printReport } from './report.ts';
 
@@ -74,7 +75,8 @@ const describeCertificate = (certificate: X509Certificate): Section => {
   };
 };
 
-const describeBlock = ([pem, label = '']: RegExpExecArray): Section => {
+const describeBlock = ({ pem, label, isEncrypted }: PemBlock): Section => {
+  if (isEncrypted) return { type: 'encrypted private key' };
   switch (label) {
     case 'CERTIFICATE':
       return describeCertificate(parseCertificate(pem));
@@ -91,14 +93,12 @@ const describeBlock = ([pem, label = '']: RegExpExecArray): Section => {
   }
 };
 
-const pemBlock = /-----BEGIN ([A-Z0-9 ]{1,40})-----[^-]*-----END \1-----/g;
-
 export const inspect = new Command('inspect')
   .description('show the contents of a certificate, CSR or key file')
   .argument('<FILE>', 'a PEM file')
   .addOption(jsonOption)
   .action((file, options) => {
-    const sections = [...readText(file).matchAll(pemBlock)].map(describeBlock);
+    const sections = pemBlocksIn(readPemFile(file)).map(describeBlock);
     if (sections.length === 0) {
       throw new CodedError('certificate_invalid', `${file} contains no PEM data`, {
         hint: 'specify a .crt, .csr or .key file',

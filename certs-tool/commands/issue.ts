@@ -9,11 +9,11 @@ import { systemEffects } from '#base/io/effects.ts';
 import { publicFileMode } from '#base/io/file-system.ts';
 import { writeNewFile } from '#base/io/write-file-atomically.ts';
 import type { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
-import { ensureDirectory, exists, holderPaths, readText } from '#certs-tool/files.ts';
+import { ensureDirectory, exists, holderPaths, readPemFile } from '#certs-tool/files.ts';
 import { createCsr, validateCsr } from '#certs-tool/pki/csr.ts';
 import { formatHolder, type Holder, parseHolder, profiles } from '#certs-tool/pki/holder.ts';
 import { parseHost } from '#certs-tool/pki/host.ts';
-import { readPrivateText } from '#config/data-directory/node-files.ts';
+import { readPrivatePem } from '#config/data-directory/pem-files.ts';
 import { newPrivateKey } from '#security/tls/build-certificate.ts';
 import { publicKeyPinOf } from '#security/tls/certificate.ts';
 import { jsonOption, openAuthority, type SigningOptions, signingCommand } from './options.ts';
@@ -81,7 +81,7 @@ const issue = (
   writePublic(paths.certificate, certificate);
   const trust = directory.trust(profiles[holder.kind].ca);
   if (!exists(paths.trust)) writePublic(paths.trust, trust);
-  const isTrustCurrent = readText(paths.trust) === trust;
+  const isTrustCurrent = readPemFile(paths.trust) === trust;
   const files = { certificate: paths.certificate, key: key === '' ? undefined : paths.key };
   return {
     ...issuedReport(formatHolder(holder), { ...files, trust: paths.trust }, certificate),
@@ -132,7 +132,7 @@ export const csr = new Command('csr')
   .action((holder, options) => {
     const { cluster, host: hosts = [], key: keyFile } = options;
     const key =
-      keyFile === undefined ? newPrivateKey() : readPrivateText(keyFile, systemEffects.files);
+      keyFile === undefined ? newPrivateKey() : readPrivatePem(keyFile, systemEffects.files);
     const request = createCsr(holder, cluster, hosts, key);
     const paths = prepareOutput(holder, options.out, keyFile ? ['request'] : ['key', 'request']);
     if (keyFile === undefined) writeKey(paths.key, key);
@@ -168,7 +168,7 @@ export const sign = signingCommand('sign', '365, 30 for users')
       command.error('--host does not apply to user certificates');
     }
     const directory = openAuthority(options);
-    const requested = validateCsr(readText(file), holder, directory.cluster);
+    const requested = validateCsr(readPemFile(file), holder, directory.cluster);
     const host = holder.kind === 'https' ? [holder.name, ...named] : named;
     const { advice = [], ...report } = issue(
       directory,

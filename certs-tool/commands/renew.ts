@@ -10,7 +10,7 @@ import { followLink, publicFileMode, systemFiles } from '#base/io/file-system.ts
 import { replaceFiles } from '#base/io/write-file-atomically.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import type { IssuedRecord } from '#certs-tool/ca/inventory.ts';
-import { entriesOf, exists, keyPathOf, readText } from '#certs-tool/files.ts';
+import { entriesOf, exists, keyPathOf, readPemFile } from '#certs-tool/files.ts';
 import { formatHolder, holderOf, parseHolder, profiles } from '#certs-tool/pki/holder.ts';
 import { altNamesOf, parseCertificate } from '#certs-tool/pki/parse.ts';
 import { newPrivateKey } from '#security/tls/build-certificate.ts';
@@ -25,7 +25,7 @@ interface Leaf {
 /** The leaf certificates in a file or directory. */
 const readLeaves = (path: string): readonly Leaf[] => {
   const leaves = (entriesOf(path)?.filter((entry) => entry.endsWith('.crt')) ?? [path])
-    .map((file) => ({ path: file, current: parseCertificate(readText(file)) }))
+    .map((file) => ({ path: file, current: parseCertificate(readPemFile(file)) }))
     .filter(({ current }) => !current.ca);
   if (leaves.length > 0) return leaves;
   throw new CodedError('config_invalid', `${path} contains no certificate to renew`, {
@@ -115,7 +115,7 @@ export const renew = signingCommand('renew', '365, 30 for users')
 const findIssued = (selector: string, issued: readonly IssuedRecord[]): readonly IssuedRecord[] => {
   const serial =
     systemFiles.status(selector)?.kind === 'file'
-      ? serialOf(parseCertificate(readText(selector)))
+      ? serialOf(parseCertificate(readPemFile(selector)))
       : selector.toLowerCase().replaceAll(':', '');
   if (/^[0-9a-f]{16,40}$/.test(serial)) return issued.filter((record) => record.serial === serial);
   const holder = formatHolder(parseHolder(selector));

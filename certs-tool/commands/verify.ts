@@ -13,7 +13,7 @@ import {
   holderPaths,
   isWritableByOthers,
   keyPathOf,
-  readText,
+  readPemFile,
 } from '#certs-tool/files.ts';
 import { formatHolder, type Holder, holderOf, profiles } from '#certs-tool/pki/holder.ts';
 import {
@@ -23,7 +23,7 @@ import {
   parseCertificates,
 } from '#certs-tool/pki/parse.ts';
 import { isSealedKey } from '#certs-tool/pki/sealed-key.ts';
-import { readPrivateText } from '#config/data-directory/node-files.ts';
+import { readPrivatePem } from '#config/data-directory/pem-files.ts';
 import { leafRefusal, purpose } from '#security/tls/certificate.ts';
 import { dayMs } from '#security/tls/certificate-expiry.ts';
 import { checkIssuedMaterial } from '#security/tls/material.ts';
@@ -57,9 +57,9 @@ const requireUsable = (path: string, certificate: X509Certificate): Holder => {
   const refusal = leafRefusal(certificate, purposes);
   if (refusal !== undefined) throw invalid(`nodes refuse it (${refusal.reason})`);
   const material = {
-    certificate: readText(path),
-    key: readPrivateText(keyPathOf(path), systemFiles),
-    ca: readText(holderPaths(dirname(path), holder).trust),
+    certificate: readPemFile(path),
+    key: readPrivatePem(keyPathOf(path), systemFiles),
+    ca: readPemFile(holderPaths(dirname(path), holder).trust),
   };
   checkIssuedMaterial(material, 'the certificate', Date.now());
   return holder;
@@ -68,7 +68,7 @@ const requireUsable = (path: string, certificate: X509Certificate): Holder => {
 /** Returns nothing for a CA. */
 const verifyLeaf = (path: string): readonly Finding[] => {
   try {
-    const certificate = parseCertificate(readText(path));
+    const certificate = parseCertificate(readPemFile(path));
     return certificate.ca ? [] : [{ path, holder: formatHolder(requireUsable(path, certificate)) }];
   } catch (error) {
     if (error instanceof CodedError) return [{ path, problem: error.message }];
@@ -78,10 +78,10 @@ const verifyLeaf = (path: string): readonly Finding[] => {
 
 const isAuthorityKey = (path: string, certificatePaths: readonly string[]): boolean => {
   try {
-    const text = readText(path);
+    const text = readPemFile(path);
     if (isSealedKey(text)) return true;
     return certificatePaths
-      .flatMap((certificatePath) => parseCertificates(readText(certificatePath)))
+      .flatMap((certificatePath) => parseCertificates(readPemFile(certificatePath)))
       .some((certificate) => certificate.ca && certificate.checkPrivateKey(createPrivateKey(text)));
   } catch {
     // `verifyLeaf` reports unreadable files.
@@ -138,7 +138,7 @@ export const check = new Command('check')
     const rows = paths
       .flatMap((path) => findPemFiles(path))
       .flatMap((path) =>
-        parseCertificates(readText(path)).map(({ subject, validToDate: end }) => {
+        parseCertificates(readPemFile(path)).map(({ subject, validToDate: end }) => {
           const leftMs = end.getTime() - Date.now();
           const state = leftMs > options.warn ? 'ok' : leftMs > 0 ? 'soon' : 'expired';
           const what = escapeUntrusted(commonNameOf(subject));

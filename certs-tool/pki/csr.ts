@@ -15,6 +15,7 @@ import {
   withSignature,
 } from '#security/tls/build-certificate.ts';
 import { leafRefusal, parseCertificateDer } from '#security/tls/certificate.ts';
+import { pemBlocksIn } from '#security/tls/pem.ts';
 import { altNamesExtension, type Holder, holderUri } from './holder.ts';
 import { parseHost } from './host.ts';
 import { altNamesOf, commonNameOf, escapeUntrusted, isP256, parsePrivateKey } from './parse.ts';
@@ -61,11 +62,11 @@ const csrError = (reason: string, cause?: unknown): CodedError =>
  */
 export const parseCsr = (pem: string): X509Certificate => {
   if (pem.length > csrBytesMax) throw csrError('it is larger than 16 KiB');
-  const [block, ...others] = pem.match(/-----BEGIN [^-]+-----[^-]+-----END [^-]+-----/g) ?? [];
-  if (block?.includes('CERTIFICATE REQUEST-----') !== true || others.length > 0) {
+  const [block, ...others] = pemBlocksIn(pem);
+  if (block?.label.endsWith('CERTIFICATE REQUEST') !== true || others.length > 0) {
     throw csrError('expected exactly one PEM certificate request');
   }
-  const der = Buffer.from(block.replace(/-----[^-]+-----/g, ''), 'base64');
+  const der = block.bytes;
   const { content, signature, requested, publicKey } = splitCsr(der);
   if (!isP256(publicKey)) throw csrError('its key is not an ECDSA P-256 key');
   const bytes = Buffer.from(bytesOf(signature).slice(1), 'latin1');

@@ -1,7 +1,7 @@
 // Reads certificates and keys, which may be untrusted, with node:crypto.
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { CodedError } from '#base/errors.ts';
-import { certificateBlocksIn } from '#security/tls/certificate.ts';
+import { certificateBlocksIn } from '#security/tls/pem.ts';
 import { normalizeAddress } from './host.ts';
 
 /** Parses the first certificate in a PEM text. @throws CodedError `certificate_invalid` */
@@ -29,7 +29,7 @@ export const parsePrivateKey = (pem: string): KeyObject => {
     // Reported below.
   }
   throw new CodedError('certificate_invalid', 'a private key cannot be used', {
-    hint: 'use an ECDSA P-256 key in an unencrypted PKCS#8 PEM file',
+    hint: 'use an ECDSA P-256 key in an unencrypted PKCS#8 PEM file; to decrypt one, run: openssl pkey -in FILE -out NEW_FILE',
   });
 };
 

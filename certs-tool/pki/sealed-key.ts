@@ -9,7 +9,7 @@ import {
   scryptSync,
 } from 'node:crypto';
 import { CodedError } from '#base/errors.ts';
-import { encodePem } from '#security/tls/certificate.ts';
+import { decodePem, encodePem, pemBlocksIn } from '#security/tls/pem.ts';
 
 const label = 'STOCKADE SEALED KEY';
 const version = 1;
@@ -38,7 +38,8 @@ const passphraseBytes = (passphrase: string): Buffer => {
   );
 };
 
-export const isSealedKey = (pem: string): boolean => pem.includes(`-----BEGIN ${label}-----`);
+export const isSealedKey = (pem: string): boolean =>
+  pemBlocksIn(pem).some((block) => block.label === label);
 
 /**
  * Encrypts a PKCS#8 PEM key.
@@ -85,7 +86,7 @@ const decrypt = (bytes: Buffer, passphrase: string): KeyObject => {
  * @throws CodedError `certificate_invalid` if the passphrase is wrong or the key is corrupt
  */
 export const unsealKey = (sealed: string, passphrase: string): string => {
-  const bytes = Buffer.from(sealed.replace(/-----[^-]+-----/g, ''), 'base64');
+  const bytes = decodePem(sealed);
   if (bytes.length <= 1 + saltBytes + nonceBytes + tagBytes) {
     throw new CodedError('certificate_invalid', 'the sealed key is truncated');
   }

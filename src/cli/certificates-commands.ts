@@ -19,7 +19,8 @@ import { loopbackHosts } from '#certs-tool/pki/host.ts';
 import { parseCertificates } from '#certs-tool/pki/parse.ts';
 import { caPathOf } from '#cluster/renewal/own-certificates.ts';
 import type { RenewalService } from '#cluster/renewal/renewal-messages.ts';
-import { readDirectoryIdentity, readPublicText } from '#config/data-directory/node-files.ts';
+import { readDirectoryIdentity } from '#config/data-directory/node-files.ts';
+import { readCertificates, readPem } from '#config/data-directory/pem-files.ts';
 import { builtInAuthorityOf } from '#security/tls/certificate.ts';
 import { findAdmissionPaths } from './admission/admit-command.ts';
 import { hostsOption } from './admission/certified-hosts.ts';
@@ -112,7 +113,7 @@ const trustCa = targetCommand('trust-ca')
     const config = readTargetConfig(findTarget(options));
     const { cluster } = readDirectoryIdentity(config.node.data, systemFiles);
     for (const ca of files.flatMap((file) =>
-      parseCertificates(readPublicText(file, systemFiles)),
+      parseCertificates(readCertificates(file, systemFiles)),
     )) {
       const identity = builtInAuthorityOf(ca.subject);
       if (!ca.ca || identity?.cluster !== cluster) {
@@ -122,7 +123,7 @@ const trustCa = targetCommand('trust-ca')
       }
       const path = caPathOf(config, identity.kind);
       if (path === undefined) continue;
-      const others = readPublicText(path, systemFiles).replace(ca.toString(), '');
+      const others = readPem(path, systemFiles).replace(ca.toString(), '');
       const content = Buffer.from(ca.toString() + others);
       replaceFiles([{ path, content, mode: publicFileMode }], systemFiles);
       print(`${path} has the ${identity.kind} CA with the fingerprint ${ca.fingerprint256}`);

@@ -1,5 +1,5 @@
 // Raises alarms well before this node's certificates, its CAs, the tokens in use here or the keys
-// of an unreachable issuer expire.
+// of an unreachable issuer expire, and while it does not take its certificate files.
 
 import * as Type from 'typebox';
 import { fields, flag, type Message, text, texts } from '#base/json/message-shape.ts';
@@ -20,6 +20,8 @@ export const expiriesSchema = fields({
   tokens: texts,
   /** A message for each issuer whose keys cannot be fetched. */
   issuers: texts,
+  /** Why the server does not take its certificate files. */
+  refusal: Type.Optional(text),
 });
 
 /** What an API server knows about expiry. */
@@ -31,12 +33,14 @@ const itemsMax = 10;
 /**
  * @param reports one from each running API server
  * @param isManual the setting `ca.manual`
+ * @param peerRefusal why the node does not take the files of its peer port
  */
 export const updateExpiryAlarms = (
   reports: readonly Expiries[],
   alarms: Alarms,
   nowMs: number,
   isManual: boolean,
+  peerRefusal?: string,
 ): void => {
   // The servers are restarting.
   if (reports.length === 0) return;
@@ -52,4 +56,9 @@ export const updateExpiryAlarms = (
   const all = (key: 'tokens' | 'issuers') => reports.flatMap((report) => report[key]);
   update('token_expiring', all('tokens'));
   update('issuer_unreachable', all('issuers'));
+  const refusals = [peerRefusal, ...reports.map(({ refusal }) => refusal)];
+  update(
+    'certificate_refused',
+    refusals.filter((refusal) => refusal !== undefined),
+  );
 };

@@ -46,6 +46,7 @@ export const openCertificates = (options: CertificatesOptions) => {
       alarms,
       effects.clock.wallMs(),
       config.ca.manual,
+      watch.refusal(),
     );
   const reload = async (): Promise<void> => {
     await tryRefresh(files);

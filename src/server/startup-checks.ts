@@ -1,6 +1,6 @@
 // Security checks that must pass before a node serves.
 
-import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { createPrivateKey, type X509Certificate } from 'node:crypto';
 import { dirname, join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { CodedError } from '#base/errors.ts';
@@ -10,19 +10,20 @@ import { type FileSystem, systemErrorCode } from '#base/io/file-system.ts';
 import { isOpenToGroup } from '#base/io/private-path.ts';
 import type { Logger } from '#base/telemetry/logger.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { readPublicText } from '#config/data-directory/node-files.ts';
+import { readCertificates, readPem } from '#config/data-directory/pem-files.ts';
 import {
   type Probe,
   probeChainLimit,
   runTlsSelfTest,
 } from '#replication/transport/tls-self-test.ts';
-import { certificateBlocksIn } from '#security/tls/certificate.ts';
+import { parseCertificateBlocks } from '#security/tls/certificate.ts';
+import { pemBlocksIn } from '#security/tls/pem.ts';
 import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import type { RaftNode } from './raft-node.ts';
 
 const isKeyOf = (text: string, authorities: readonly X509Certificate[]): boolean => {
   // The certificate tool uses this passphrase-protected format only for CA keys.
-  if (text.includes('-----BEGIN STOCKADE SEALED KEY-----')) return true;
+  if (pemBlocksIn(text).some(({ label }) => label === 'STOCKADE SEALED KEY')) return true;
   try {
     const key = createPrivateKey(text);
     return authorities.some((authority) => authority.checkPrivateKey(key));
@@ -43,7 +44,7 @@ const listIfReadable = (directory: string, files: FileSystem): readonly string[]
 
 const readIfReadable = (path: string, files: FileSystem): string => {
   try {
-    return readPublicText(path, files);
+    return readPem(path, files);
   } catch (error) {
     if (error instanceof CodedError) return '';
     throw error;
@@ -61,9 +62,9 @@ export const refuseAuthorityKeys = (
   files: FileSystem,
 ): void => {
   const caPaths = [peer.ca, ...(http.clientCa === undefined ? [] : [http.clientCa])];
-  const authorities = caPaths
-    .flatMap((path) => certificateBlocksIn(readPublicText(path, files)))
-    .map((block) => new X509Certificate(block));
+  const authorities = caPaths.flatMap((path) =>
+    parseCertificateBlocks(readCertificates(path, files)),
+  );
   const directories = new Set(
     [peer.certificate, peer.ca, http.certificate, ...caPaths].map(dirname),
   );
@@ -84,8 +85,8 @@ const clockWarningIntervalMs = 30_000;
 /** When each certificate in a file becomes valid. Loading it reports an unreadable file. */
 const validFromTimes = (path: string, files: FileSystem): readonly number[] => {
   try {
-    return certificateBlocksIn(readPublicText(path, files)).map((block) =>
-      new X509Certificate(block).validFromDate.getTime(),
+    return parseCertificateBlocks(readPem(path, files)).map(({ validFromDate }) =>
+      validFromDate.getTime(),
     );
   } catch {
     return [];

@@ -3,7 +3,7 @@
 import { createPrivateKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
-import { certificateBlocksIn, decodePem } from '#security/tls/certificate.ts';
+import { certificateBlocksIn, decodePem } from '#security/tls/pem.ts';
 import {
   constructed,
   type DerNode,

@@ -5,8 +5,8 @@ import { type AddressInfo, createServer, type Server, type Socket } from 'node:n
 import { messageOf } from '#base/errors.ts';
 import { encodeOffer, joinFrame } from '#cluster/join/join-messages.ts';
 import { frameOf } from '#replication/transport/frame-link.ts';
-import { encodePem } from '#security/tls/certificate.ts';
 import { mentionsContainedError } from '#security/tls/contain-errors.ts';
+import { encodePem } from '#security/tls/pem.ts';
 import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import { type RawIdentity, RawTls, recordType } from '#test/security/tls/raw-tls.ts';
 

@@ -1,24 +1,24 @@
 // Reads a store file (docs/guides/backups.md) and opens the store that it describes. The file must
 // be private because it can contain credentials.
+
 import { dirname, resolve } from 'node:path';
 import * as Type from 'typebox';
 import { CodedError, messageOf } from '#base/errors.ts';
 import { isLoopback } from '#base/identity/loopback.ts';
-import { type FileReader, type FileSystem, readStart, systemFiles } from '#base/io/file-system.ts';
+import { type FileReader, type FileSystem, systemFiles } from '#base/io/file-system.ts';
 import { readPrivateFile } from '#base/io/private-path.ts';
 import { parseJsonFile } from '#base/json/schema.ts';
 import { closedObject, taggedUnion } from '#base/json/shapes.ts';
 import { textOf } from '#base/text/decode.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { isPrunedDirectory } from '#config/data-directory/linked-directories.ts';
+import { readPem } from '#config/data-directory/pem-files.ts';
 import { processEnvironment } from '#config/process-environment.ts';
 import type { BackupStore, S3Settings, StoreSettings } from './backup-store.ts';
 import { openDirectoryStore } from './directory-store.ts';
 import { type Patience, PatientStore } from './patient-store.ts';
 
 const storeFileBytesMax = 64 * 1024;
-/** Large enough for a system CA bundle. */
-const caFileBytesMax = 1024 * 1024;
 
 const storeVariables =
   /^(AWS_\w+|HOME|PATH|NODE_EXTRA_CA_CERTS|HTTPS_PROXY|https_proxy|NO_PROXY|no_proxy)$/;
@@ -231,8 +231,13 @@ const s3SettingsFrom = (
   };
 };
 
-const readCaFile = (path: string, files: FileReader): string =>
-  readText(path, () => readStart(path, caFileBytesMax, files, 'read-through-link'));
+const readCaFile = (path: string, files: FileReader): string => {
+  const pem = readPem(path, files);
+  if (pem !== '') return pem;
+  throw new CodedError('config_invalid', `${path} holds no certificate`, {
+    hint: 'Set "ca" to the PEM file of the CA of the endpoint.',
+  });
+};
 
 const readText = (path: string, read: () => Buffer): string => {
   try {

@@ -177,6 +177,12 @@ const table = {
     action: 'Renew the certificate or CA with the command in the message.',
     guide: 'docs/guides/certificates.md',
   },
+  certificate_refused: {
+    severity: 'ticket',
+    action:
+      'Correct the files in the message. The node uses the previous ones, and may not start again until then.',
+    guide: 'docs/guides/own-pki.md#files',
+  },
   renewal_failed: {
     severity: 'ticket',
     action: 'Fix the reason in the message. Renewal is retried.',

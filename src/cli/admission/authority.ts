@@ -7,7 +7,8 @@ import { readPassphrase } from '#certs-tool/commands/options.ts';
 import { validateCsr } from '#certs-tool/pki/csr.ts';
 import { loopbackHosts } from '#certs-tool/pki/host.ts';
 import type { SignedCertificates, SignRequest } from '#protocol/admin-rpc.ts';
-import { certificateBlocksIn, publicKeyPinOf } from '#security/tls/certificate.ts';
+import { publicKeyPinOf } from '#security/tls/certificate.ts';
+import { certificateBlocksIn } from '#security/tls/pem.ts';
 
 /**
  * A token pins one CA. During a rotation the admitting node may have a certificate from the other

@@ -20,6 +20,7 @@ import {
   parseOfflineRequest,
 } from '#cluster/join/offline-files.ts';
 import { readPublicText } from '#config/data-directory/node-files.ts';
+import { readCertificates } from '#config/data-directory/pem-files.ts';
 import type { AdminOfflineJoinResult, SignedCertificates } from '#protocol/admin-rpc.ts';
 import { keyPinOf, publicKeyPinOf } from '#security/tls/certificate.ts';
 import { requireNoRotation, signJoiningNode } from './authority.ts';
@@ -100,7 +101,7 @@ type Sign = (
 /** @throws CodedError `config_invalid` if the CA is missing or being rotated */
 const createSigner = (options: OfflineAdmitOptions): Sign => {
   if (options.certificates !== undefined) {
-    const certificates = readCertificates(resolve(options.certificates));
+    const certificates = readSignedCertificates(resolve(options.certificates));
     return async () => certificates;
   }
   const authority = AuthorityDirectory.open(options.authority, options.passphrase);
@@ -148,8 +149,8 @@ const requestedPin = (request: OfflineRequest): string => {
 };
 
 /** Reads the output of `stockade-certs sign`. */
-const readCertificates = (directory: string): SignedCertificates => {
-  const read = (file: string): string => readPublicText(join(directory, file), systemFiles);
+const readSignedCertificates = (directory: string): SignedCertificates => {
+  const read = (file: string): string => readCertificates(join(directory, file), systemFiles);
   requireNoRotation(read('peer-ca.crt'));
   return {
     peerCertificate: read('node.crt'),

@@ -6,7 +6,7 @@ import type { FileSystem } from '#base/io/file-system.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { altNamesOf } from '#certs-tool/pki/parse.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { readPublicText } from '#config/data-directory/node-files.ts';
+import { readPem } from '#config/data-directory/pem-files.ts';
 import { isWildcardAddress } from '#config/own-addresses.ts';
 import { builtInAuthorityOf } from '#security/tls/certificate.ts';
 import { type CheckLine, checkLine } from './check-line.ts';
@@ -51,7 +51,7 @@ export const checkAuthority = (
     for (const kind of authority.kinds()) authority.key(kind);
     const isForeign =
       authority.kinds().includes('peer') &&
-      !readPublicText(peer.ca, files).includes(authority.certificate('peer').trim());
+      !readPem(peer.ca, files).includes(authority.certificate('peer').trim());
     return isForeign
       ? [checkLine(what, 'wrong', `this node does not trust the peer CA in ${ca.directory}`, hint)]
       : [checkLine(what, 'ok', `this node has the CA keys, in ${ca.directory}`)];

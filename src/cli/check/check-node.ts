@@ -29,6 +29,7 @@ import {
   httpsExpiries,
   peerExpiries,
 } from '#security/tls/certificate-expiry.ts';
+import { checkHttpsChain } from '#security/tls/material.ts';
 import { confineChildren } from '#server/confine-children.ts';
 import { requireSafeEnvironment } from '#server/environment.ts';
 import { refuseAuthorityKeys } from '#server/startup-checks.ts';
@@ -192,7 +193,11 @@ export const checkNode = async (options: CheckOptions): Promise<CheckReport> => 
         );
   const https = runCheck(
     'HTTPS certificate',
-    () => openHttpsMaterial(config.http, effects).current(),
+    () => {
+      const material = openHttpsMaterial(config.http, effects).current();
+      checkHttpsChain(material.certificate, config.http.certificate);
+      return material;
+    },
     () => 'chain, dates and key are valid; the key is private',
   );
   const rules = authFileRulesOf(config);

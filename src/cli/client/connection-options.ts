@@ -20,7 +20,8 @@ import {
   targetCommand,
 } from '#cli/target.ts';
 import { canPrompt, promptForSecrets, readSecretFile } from '#cli/users/secret-input.ts';
-import { readPrivateText, readPublicText } from '#config/data-directory/node-files.ts';
+import { readPublicText } from '#config/data-directory/node-files.ts';
+import { readCertificates, readClientPair } from '#config/data-directory/pem-files.ts';
 
 /** A server and the credentials for it. */
 export interface ServerConnection {
@@ -227,14 +228,11 @@ export const resolveConnection = async (options: ConnectionOptions): Promise<Ser
   }
   return {
     url,
-    ca: ca === undefined ? undefined : readPublicText(ca, systemFiles),
+    ca: ca === undefined ? undefined : readCertificates(ca, systemFiles),
     certificate:
       certificate === undefined || key === undefined
         ? undefined
-        : {
-            cert: readPublicText(certificate, systemFiles),
-            key: readPrivateText(key, systemFiles),
-          },
+        : readClientPair(certificate, key, systemFiles),
     authorization: await buildAuthorization(options, defaults),
     credentialsHint: credentialsHintOf(options, defaults),
   };

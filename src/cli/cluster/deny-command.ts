@@ -11,7 +11,7 @@ import { type ClusterId, clusterIdFrom, isUserName } from '#base/identity/names.
 import { systemFiles } from '#base/io/file-system.ts';
 import { parseNodeName } from '#cli/options.ts';
 import { targetCommand, withTargetNode } from '#cli/target.ts';
-import { readPublicText } from '#config/data-directory/node-files.ts';
+import { readCertificates } from '#config/data-directory/pem-files.ts';
 import type { AdminDeny, DenialsInForce, DenyContext } from '#protocol/admin-rpc.ts';
 import { type DeniedRecord, isUserDenial, removalMark, userDenialName } from '#protocol/member.ts';
 import type { UserEntry } from '#security/auth/auth-file-schema.ts';
@@ -97,19 +97,10 @@ const serialSubject = (serial: string): Subject => ({
   notes: [`${onlyThisOne}, a password or a token. See: stockade deny --user NAME`],
 });
 
-const readCertificate = (path: string): X509Certificate => {
-  const text = readPublicText(path, systemFiles);
-  try {
-    return new X509Certificate(text);
-  } catch (cause) {
-    throw new CodedError('certificate_invalid', `${path} holds no certificate`, { cause });
-  }
-};
-
 /** Rejects certificates that no port accepts: denying them would give false assurance. */
 const certificateSubject = (path: string, context: Context): Subject => {
   const { cluster, certificateUser, users } = context;
-  const certificate = readCertificate(path);
+  const certificate = new X509Certificate(readCertificates(path, systemFiles));
   const target = { name: '', ...certificateIdOf(certificate) };
   const client = userIdentityOf(certificate, { sessionReused: false }, cluster, certificateUser);
   if (client.kind === 'user') {

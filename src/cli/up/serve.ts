@@ -11,7 +11,7 @@ import { listDirectory } from '#cli/admission/node-location.ts';
 import { withClient } from '#cli/client/api-client.ts';
 import { loadFile } from '#cli/client/transfer.ts';
 import { unlessStopped, withLocalNode } from '#cli/cluster/admin-client.ts';
-import { readPublicText } from '#config/data-directory/node-files.ts';
+import { readCertificates } from '#config/data-directory/pem-files.ts';
 import type { AdminMember } from '#protocol/admin-rpc.ts';
 import { exitCodeOfSignal, runApplication } from './application.ts';
 import { type NodeLayout, type UpLayout, withNodes } from './layout.ts';
@@ -77,7 +77,7 @@ const loadInto = (
  */
 const waitForMembers = async (options: ServeOptions): Promise<readonly NodeLayout[]> => {
   const { kind, layout, nodes, stop, progress } = options;
-  const ca = readPublicText(layout.httpsCa, systemFiles);
+  const ca = readCertificates(layout.httpsCa, systemFiles);
   const agent = new Agent({ keepAlive: true, secureContext: createSecureContext({ ca }) });
   /** According to a node that is ready. */
   let members: readonly AdminMember[] | undefined;

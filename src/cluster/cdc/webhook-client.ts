@@ -4,10 +4,11 @@ import { createHmac } from 'node:crypto';
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import { Agent, request as secureRequest } from 'node:https';
 import { CodedError, messageOf } from '#base/errors.ts';
-import { type FileSystem, readStart, systemErrorCode } from '#base/io/file-system.ts';
+import { type FileSystem, systemErrorCode } from '#base/io/file-system.ts';
 import { plainHttp } from '#base/io/plain-http.ts';
 import { readPrivateFile } from '#base/io/private-path.ts';
 import { textOf } from '#base/text/decode.ts';
+import { readCertificates, readClientPair } from '#config/data-directory/pem-files.ts';
 import type { WebhookSettings } from '#config/settings.ts';
 import { jobChainBytes, withBoundedContext } from '#security/tls/secure-context.ts';
 import { responseBytesMax, secretBytesMax } from './limits.ts';
@@ -22,14 +23,6 @@ const readSecret = (path: string | undefined, files: FileSystem): string | undef
   throw new CodedError('config_invalid', `${path} does not contain a valid key`, {
     hint: 'Use one line of printable characters without spaces.',
   });
-};
-
-/** Enough for a long certificate chain. */
-const pemBytesMax = 65_536;
-
-const readPem = (path: string | undefined, files: FileSystem): string | undefined => {
-  if (path === undefined) return undefined;
-  return readStart(path, pemBytesMax, files, 'read-through-link').toString();
 };
 
 /** What the files of the settings held when they were last read. */
@@ -48,11 +41,9 @@ const readCredentials = (settings: WebhookSettings, files: FileSystem): Credenti
     });
   }
   const bearer = readSecret(bearerFile, files);
-  const key = tls.key === undefined ? undefined : readPrivateFile(tls.key, pemBytesMax, files);
   const options = {
-    ca: readPem(tls.ca, files),
-    cert: readPem(tls.certificate, files),
-    key: key?.toString('utf8'),
+    ca: tls.ca && readCertificates(tls.ca, files),
+    ...(tls.certificate && tls.key && readClientPair(tls.certificate, tls.key, files)),
     servername: tls.serverName,
   };
   const tlsOptions = Object.fromEntries(

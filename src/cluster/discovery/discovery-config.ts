@@ -11,7 +11,8 @@ import type { FileReader } from '#base/io/file-system.ts';
 import { parseJsonFile, parseMessage } from '#base/json/schema.ts';
 import { closedObject } from '#base/json/shapes.ts';
 import { formatAddress, type NodeConfig } from '#config/config.ts';
-import { readPrivateText, readPublicText } from '#config/data-directory/node-files.ts';
+import { readPrivateText } from '#config/data-directory/node-files.ts';
+import { readCertificates, readClientPair } from '#config/data-directory/pem-files.ts';
 import { ConsulDiscovery } from './consul-discovery.ts';
 import { type Discovery, staticDiscovery } from './discovery.ts';
 import { dnsDiscovery, dnsSrvDiscovery } from './dns-discovery.ts';
@@ -113,10 +114,7 @@ const readStoreAccess = (
   const beside = (name: string): string => resolve(dirname(path), name);
   return {
     endpoints,
-    ...(ca !== '' && { ca: readPublicText(beside(ca), files) }),
-    ...(key !== '' && {
-      certificate: readPublicText(beside(certificate), files),
-      key: readPrivateText(beside(key), files),
-    }),
+    ...(ca !== '' && { ca: readCertificates(beside(ca), files) }),
+    ...(key !== '' && readClientPair(beside(certificate), beside(key), files)),
   };
 };

@@ -15,7 +15,7 @@ export interface StoreAccess {
   /** PEM. Defaults to the system's CAs. */
   readonly ca?: string;
   /** PEM of a client certificate and its key. */
-  readonly certificate?: string;
+  readonly cert?: string;
   readonly key?: string;
 }
 
@@ -70,7 +70,7 @@ export const describeResponse = ({ status, text }: StoreResponse): string =>
 
 const sendRequest = async (
   endpoint: string,
-  { ca, certificate, key }: StoreAccess,
+  { ca, cert, key }: StoreAccess,
   { method, path, headers, body }: StoreRequest,
 ): Promise<StoreResponse> => {
   const url = new URL(path, endpoint);
@@ -81,7 +81,7 @@ const sendRequest = async (
     lookup: toLookupFunction(lookUp),
     signal: AbortSignal.timeout(requestTimeoutMs),
   };
-  const tls = { minVersion: 'TLSv1.2' as const, ca, cert: certificate, key };
+  const tls = { minVersion: 'TLSv1.2' as const, ca, cert, key };
   const outgoing =
     url.protocol === 'https:'
       ? secureRequest(url, { ...options, ...withBoundedContext(tls) })

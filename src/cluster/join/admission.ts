@@ -30,12 +30,8 @@ import type {
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { GrantRecord, MemberRecord } from '#protocol/member.ts';
 import type { NodePort } from '#replication/transport/node-port.ts';
-import {
-  certificateBlocksIn,
-  certificateIdentityOf,
-  keyPinOf,
-  purpose,
-} from '#security/tls/certificate.ts';
+import { certificateIdentityOf, keyPinOf, purpose } from '#security/tls/certificate.ts';
+import { certificateBlocksIn } from '#security/tls/pem.ts';
 import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import { verifyGrantSignature } from './grant-key.ts';
 import { type JoinAttempt, openJoinListener } from './join-listener.ts';

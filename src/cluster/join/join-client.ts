@@ -8,9 +8,10 @@ import { joinOfferTimeoutMs, joinResponseBytesMax, joinTimeoutMs } from '#cluste
 import { exchangeFrames } from '#replication/transport/frame-exchange.ts';
 import { frameOf } from '#replication/transport/frame-link.ts';
 import { resolveEachFamily } from '#replication/transport/peer-address.ts';
-import { certificateBlocksIn, decodePem, encodePem, keyPinOf } from '#security/tls/certificate.ts';
+import { keyPinOf } from '#security/tls/certificate.ts';
 import { priorityName } from '#security/tls/handshake-queue.ts';
 import { identifyJoinServer } from '#security/tls/peer-identity.ts';
+import { type PemBlock, pemBlocksIn } from '#security/tls/pem.ts';
 import { joinDialOptions, joinFetchOptions } from '#security/tls/tls-options.ts';
 import { isPinnedAuthority } from '#security/tls/unverified-certificate.ts';
 import { deriveGrantKey } from './grant-key.ts';
@@ -100,10 +101,9 @@ export const fetchAuthority = async (
 
 /** Finds the CA with this pin in the offer of a server that is not authenticated yet. */
 const authorityWithPin = (pem: string, pin: string): string | undefined => {
-  const pinned = certificateBlocksIn(pem)
-    .map(decodePem)
-    .find((der) => isPinnedAuthority(der, pin));
-  return pinned && encodePem('CERTIFICATE', pinned).trimEnd();
+  const isPinned = ({ label, bytes }: PemBlock) =>
+    label === 'CERTIFICATE' && isPinnedAuthority(bytes, pin);
+  return pemBlocksIn(pem).find(isPinned)?.pem.trimEnd();
 };
 
 const requestJoin = async (

@@ -26,6 +26,8 @@ export interface PeerCertificatesOptions {
 export interface PeerCertificates {
   /** Checks the files now. */
   reload(): ReloadResult;
+  /** See `MaterialWatch.refusal`. */
+  refusal(): string | undefined;
 }
 
 const maybeRegisterKey = async (options: PeerCertificatesOptions): Promise<void> => {
@@ -55,5 +57,5 @@ export const watchPeerCertificates = (options: PeerCertificatesOptions): PeerCer
     if (result.kind !== 'reloaded') void maybeRegisterKey(options);
     return result;
   };
-  return { reload };
+  return { reload, refusal: () => watch.refusal };
 };

@@ -17,7 +17,7 @@ import { OwnKey } from '#cluster/peers/own-key.ts';
 import { PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
-import { readPrivateText, readPublicText } from '#config/data-directory/node-files.ts';
+import { readCertificates, readPem, readPrivatePem } from '#config/data-directory/pem-files.ts';
 import { noBytes } from '#protocol/protobuf.ts';
 import type { CallDone } from '#replication/transport/calls.ts';
 import { FrameLink, frameOf } from '#replication/transport/frame-link.ts';
@@ -123,7 +123,8 @@ export const waitForRenewal = async (
   await using _listener = await acceptRenewal(config, identity, effects, log);
   const hasExpired = (ca: X509Certificate) => notAfterMsOf(ca) < effects.clock.wallMs();
   const isCaExpired = [config.peer.ca, config.http.clientCa].some(
-    (path) => path && parseCertificateBlocks(readPublicText(path, effects.files)).every(hasExpired),
+    (path) =>
+      path && parseCertificateBlocks(readCertificates(path, effects.files)).every(hasExpired),
   );
   const remedy = isCaExpired
     ? 'So has a CA: run "stockade rotate-ca --expired"'
@@ -140,7 +141,7 @@ export const waitForRenewal = async (
 /** The validation at startup reports an unreadable file. */
 const tryReadLeaf = (path: string, files: FileSystem): X509Certificate | undefined => {
   try {
-    return new X509Certificate(readPublicText(path, files));
+    return new X509Certificate(readPem(path, files));
   } catch {
     return undefined;
   }
@@ -166,9 +167,9 @@ const acceptRenewal = async (
   const calls = new PeerCalls({ call: () => undefined });
   calls.serve(peerCalls.certificates, ({ order }) => respond(order));
   const material = {
-    certificate: readPublicText(config.peer.certificate, files),
-    key: readPrivateText(config.peer.key, files),
-    ca: readPublicText(config.peer.ca, files),
+    certificate: readPem(config.peer.certificate, files),
+    key: readPrivatePem(config.peer.key, files),
+    ca: readPem(config.peer.ca, files),
   };
   const { history } = new OwnKey(identity.name, config.node.data, material, effects);
   const serve = async (socket: TLSSocket, caller: NodeName): Promise<void> => {

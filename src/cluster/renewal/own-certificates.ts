@@ -12,6 +12,7 @@ import { type AtomicWrite, pendingPathOf } from '#base/io/write-file-atomically.
 import type { Logger } from '#base/telemetry/logger.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { readPublicText } from '#config/data-directory/node-files.ts';
+import { readCertificates, readPem } from '#config/data-directory/pem-files.ts';
 import { newPrivateKey } from '#security/tls/build-certificate.ts';
 import { type AuthorityKind, parseCertificateBlocks } from '#security/tls/certificate.ts';
 import {
@@ -172,7 +173,9 @@ export class OwnCertificates {
   }
 
   #leaf(leaf: LeafName): X509Certificate {
-    return new X509Certificate(this.#read(leafPathsOf(this.#paths, leaf).certificate));
+    return new X509Certificate(
+      readCertificates(leafPathsOf(this.#paths, leaf).certificate, this.#effects.files),
+    );
   }
 
   #builtInLeaf(leaf: LeafName): string {
@@ -191,7 +194,7 @@ export class OwnCertificates {
   }
 
   #read(path: string): string {
-    return readPublicText(path, this.#effects.files);
+    return readPem(path, this.#effects.files);
   }
 
   #findReadOnlyDirectory(paths: readonly string[]): string | undefined {
@@ -219,7 +222,7 @@ export const finishInstallation = (paths: CertificatePaths, files: FileSystem): 
     const isPending = (path: string): boolean => files.status(pendingPathOf(path)) !== undefined;
     if (!isPending(certificate) || isPending(key)) continue;
     const pending = readPublicText(pendingPathOf(certificate), files);
-    const publicKey = createPublicKey(readPublicText(key, files));
+    const publicKey = createPublicKey(readPem(key, files));
     if (parseCertificateBlocks(pending)[0]?.publicKey.equals(publicKey) !== true) continue;
     files.rename(pendingPathOf(certificate), certificate);
     files.syncDirectory(dirname(certificate));

@@ -7,7 +7,8 @@ import type { NodeConfig } from '#config/config.ts';
 import { ensureDirectory } from '#db/storage/database-files.ts';
 import { peerCertificateIdentity } from '#security/tls/material.ts';
 import { type DirectoryIdentity, newIdentity } from './identity-file.ts';
-import { readPublicText, writeIdentity } from './node-files.ts';
+import { writeIdentity } from './node-files.ts';
+import { readCertificates } from './pem-files.ts';
 import { openPeerMaterial } from './tls-material.ts';
 
 /**
@@ -40,6 +41,6 @@ export const plannedIdentity = (
       : status.kind === 'directory' && files.list(node.data).every((name) => name === 'lost+found');
   if (!isNew) return undefined;
   const name = nodeNameFrom(node.name);
-  const { cluster } = peerCertificateIdentity(readPublicText(peer.certificate, files));
+  const { cluster } = peerCertificateIdentity(readCertificates(peer.certificate, files));
   return newIdentity(name, cluster, random);
 };

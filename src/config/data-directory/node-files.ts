@@ -26,7 +26,7 @@ import {
 } from './identity-file.ts';
 
 /** Far larger than any certificate chain or member list. */
-const fileBytesMax = 1024 * 1024;
+export const fileBytesMax = 1024 * 1024;
 
 const readError = (path: string, cause: unknown): CodedError => {
   const code = systemErrorCode(cause);
@@ -46,7 +46,8 @@ const readError = (path: string, cause: unknown): CodedError => {
   });
 };
 
-const withFileErrors = <T>(path: string, read: () => T): T => {
+/** Turns the errors of the file system into ones that name the file. */
+export const withFileErrors = <T>(path: string, read: () => T): T => {
   try {
     return read();
   } catch (error) {

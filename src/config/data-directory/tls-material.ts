@@ -7,7 +7,7 @@ import { loadHttpsMaterial, loadPeerMaterial, type ReadFile } from '#security/tl
 import { type ReloadableMaterial, reloadableMaterial } from '#security/tls/reloadable-material.ts';
 import type { HttpsMaterial, PeerMaterial } from '#security/tls/tls-options.ts';
 import type { DirectoryIdentity } from './identity-file.ts';
-import { readPrivateText, readPublicText } from './node-files.ts';
+import { readPem, readPrivatePem } from './pem-files.ts';
 
 interface MaterialEffects {
   readonly files: FileReader;
@@ -18,7 +18,7 @@ interface MaterialEffects {
 const createFileReader =
   (keyPath: string, { files }: MaterialEffects): ReadFile =>
   (path) =>
-    path === keyPath ? readPrivateText(path, files) : readPublicText(path, files);
+    path === keyPath ? readPrivatePem(path, files) : readPem(path, files);
 
 /** Loads the peer port's TLS material. @throws CodedError naming the invalid file */
 export const openPeerMaterial = (
@@ -26,8 +26,14 @@ export const openPeerMaterial = (
   identity: DirectoryIdentity,
   effects: MaterialEffects,
 ): ReloadableMaterial<PeerMaterial> =>
-  reloadableMaterial(() =>
-    loadPeerMaterial(peer, createFileReader(peer.key, effects), identity, effects.clock.wallMs()),
+  reloadableMaterial((inUse?: PeerMaterial) =>
+    loadPeerMaterial(
+      peer,
+      createFileReader(peer.key, effects),
+      identity,
+      effects.clock.wallMs(),
+      inUse,
+    ),
   );
 
 /** Loads the API's TLS material. @throws CodedError naming the invalid file */
@@ -35,6 +41,6 @@ export const openHttpsMaterial = (
   http: Pick<NodeConfig['http'], 'certificate' | 'key' | 'clientCa'>,
   effects: MaterialEffects,
 ): ReloadableMaterial<HttpsMaterial> =>
-  reloadableMaterial(() =>
-    loadHttpsMaterial(http, createFileReader(http.key, effects), effects.clock.wallMs()),
+  reloadableMaterial((inUse?: HttpsMaterial) =>
+    loadHttpsMaterial(http, createFileReader(http.key, effects), effects.clock.wallMs(), inUse),
   );

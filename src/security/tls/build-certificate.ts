@@ -9,7 +9,7 @@ import {
   sign,
 } from 'node:crypto';
 import forge from 'node-forge';
-import { encodePem } from './certificate.ts';
+import { encodePem } from './pem.ts';
 
 const { asn1, pki } = forge;
 

@@ -6,6 +6,7 @@ import { isIP } from 'node:net';
 import { type CertificateIdentity, identityFromUri } from '#base/identity/certificate-uri.ts';
 import { type ClusterId, clusterIdFrom } from '#base/identity/names.ts';
 import { childElementsOf, type DerElement, explicitTag, firstElementIn } from './der-elements.ts';
+import { certificateBlocksIn, encodePem } from './pem.ts';
 
 /** Extended key usages (RFC 5280, 4.2.1.12). */
 export const purpose = {
@@ -38,24 +39,9 @@ export interface Refused {
 
 export const refusedFor = (reason: IdentityRefusal): Refused => ({ kind: 'refused', reason });
 
-const pemBlock = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
-
-/** Splits PEM text into its certificate blocks. */
-export const certificateBlocksIn = (pem: string): readonly string[] => pem.match(pemBlock) ?? [];
-
 /** The certificates of a PEM text, in order. @throws OpenSSL's error if one is malformed */
 export const parseCertificateBlocks = (pem: string): readonly X509Certificate[] =>
   certificateBlocksIn(pem).map((block) => new X509Certificate(block));
-
-/** A PEM block, with lines of 64 characters. */
-export const encodePem = (type: string, bytes: Buffer): string => {
-  const lines = bytes.toString('base64').replace(/.{1,64}/g, '$&\n');
-  return `-----BEGIN ${type}-----\n${lines}-----END ${type}-----\n`;
-};
-
-/** The bytes of one PEM block. */
-export const decodePem = (block: string): Buffer =>
-  Buffer.from(block.replaceAll(/-----[^-]+-----/g, ''), 'base64');
 
 /**
  * Use this instead of `new X509Certificate(der)`, which first searches the bytes for PEM text. If a

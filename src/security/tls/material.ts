@@ -1,15 +1,24 @@
 // Loads and validates certificates and keys, at startup and before a reload: syntax, key pairing,
-// chain, validity period, strength and purpose. The caller checks file ownership and permissions.
+// chain, validity period, strength and purpose, and then whether TLS accepts them. The caller checks
+// file ownership and permissions.
 
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
-import { CodedError } from '#base/errors.ts';
+import { createSecureContext, type SecureContextOptions } from 'node:tls';
+import { isDeepStrictEqual } from 'node:util';
+import { CodedError, messageOf } from '#base/errors.ts';
 import type { CertificateIdentity } from '#base/identity/certificate-uri.ts';
 import type { ClusterId, NodeName } from '#base/identity/names.ts';
 import { invariant } from '#base/invariant.ts';
-import { certificateBlocksIn, certificateIdentityOf, isIssuedBy, purpose } from './certificate.ts';
-import type { HttpsMaterial, PeerMaterial } from './tls-options.ts';
+import { certificateIdentityOf, isIssuedBy, purpose } from './certificate.ts';
+import { certificateBlocksIn, pemBlocksIn } from './pem.ts';
+import {
+  type HttpsMaterial,
+  httpsServerOptions,
+  type PeerMaterial,
+  peerServerOptions,
+} from './tls-options.ts';
 
-/** Returns a file's text; throws a CodedError when it cannot or must not be read. */
+/** Returns `pemFrom` of a file; throws a CodedError when it cannot or must not be read. */
 export type ReadFile = (path: string) => string;
 
 /** Paths of the peer port's files. */
@@ -24,6 +33,7 @@ export interface HttpsPaths {
 
 /**
  * Loads and validates the peer port's certificate, key and CA.
+ * @param inUse is not validated again. Its expiry has an alarm of its own.
  * @throws CodedError `certificate_invalid`, or the error from `readFile`
  */
 export const loadPeerMaterial = (
@@ -31,44 +41,51 @@ export const loadPeerMaterial = (
   readFile: ReadFile,
   expected: ExpectedNode,
   nowMs: number,
-): PeerMaterial => {
-  const material = {
-    certificate: readFile(paths.certificate),
-    key: readFile(paths.key),
-    ca: readFile(paths.ca),
-  };
-  namingFiles([paths.certificate, paths.key, paths.ca], () =>
-    checkPeerMaterial(material, expected, nowMs),
-  );
-  return material;
-};
+  inUse?: PeerMaterial,
+): PeerMaterial =>
+  namingFiles([paths.certificate, paths.key, paths.ca], () => {
+    const material = {
+      certificate: readFile(paths.certificate),
+      key: readFile(paths.key),
+      ca: readFile(paths.ca),
+    };
+    if (!isDeepStrictEqual(material, inUse)) checkPeerMaterial(material, expected, nowMs);
+    return material;
+  });
 
 /**
  * Loads and validates the API's certificate, key and optional client CA.
+ * @param inUse as for `loadPeerMaterial`. If given, a new chain must also pass `checkHttpsChain`.
  * @throws CodedError `certificate_invalid`, or the error from `readFile`
  */
 export const loadHttpsMaterial = (
   paths: HttpsPaths,
   readFile: ReadFile,
   nowMs: number,
-): HttpsMaterial => {
-  const material = {
-    certificate: readFile(paths.certificate),
-    key: readFile(paths.key),
-    clientCa: paths.clientCa === undefined ? undefined : readFile(paths.clientCa),
-  };
-  namingFiles([paths.certificate, paths.key, paths.clientCa], () =>
-    checkHttpsMaterial(material, nowMs),
-  );
-  return material;
-};
+  inUse?: HttpsMaterial,
+): HttpsMaterial =>
+  namingFiles([paths.certificate, paths.key, paths.clientCa], () => {
+    const material = {
+      certificate: readFile(paths.certificate),
+      key: readFile(paths.key),
+      clientCa: paths.clientCa === undefined ? undefined : readFile(paths.clientCa),
+    };
+    if (isDeepStrictEqual(material, inUse)) return material;
+    checkHttpsMaterial(material, nowMs);
+    if (inUse !== undefined && inUse.certificate !== material.certificate)
+      checkHttpsChain(material.certificate, 'the HTTPS certificate');
+    return material;
+  });
 
-/** Names all the files, because many faults lie between two of them. */
-const namingFiles = (paths: readonly (string | undefined)[], check: () => void): void => {
+/** Names all the files, because many faults lie between two of them, and none of them is taken. */
+const namingFiles = <Result>(
+  paths: readonly (string | undefined)[],
+  load: () => Result,
+): Result => {
   try {
-    check();
+    return load();
   } catch (error) {
-    if (!(error instanceof CodedError)) throw error;
+    if (!(error instanceof CodedError) || error.code !== 'certificate_invalid') throw error;
     const list = paths.filter((path) => path !== undefined).join(', ');
     throw new CodedError(error.code, `${error.message} (files: ${list})`, error.details);
   }
@@ -98,7 +115,9 @@ const parseCertificates = (pem: string, label: string, max: number): readonly X5
   if (blocks.length === 0 || blocks.length > max) {
     throw certificateError(
       `${label} holds ${blocks.length} certificates, not 1 to ${max}`,
-      'It must be a PEM file with "-----BEGIN CERTIFICATE-----" blocks.',
+      pemBlocksIn(pem).some((block) => block.label === 'PKCS7')
+        ? 'It is in PKCS#7 format. Convert it with: openssl pkcs7 -print_certs -in FILE -out NEW_FILE'
+        : 'It must be a PEM file with "-----BEGIN CERTIFICATE-----" blocks.',
     );
   }
   return blocks.map((block) => {
@@ -111,12 +130,18 @@ const parseCertificates = (pem: string, label: string, max: number): readonly X5
 };
 
 const parsePrivateKey = (pem: string, label: string): KeyObject => {
+  if (pemBlocksIn(pem).some(({ isEncrypted }) => isEncrypted)) {
+    throw certificateError(
+      `the key of ${label} is encrypted with a passphrase`,
+      'Decrypt it with: openssl pkey -in FILE -out NEW_FILE',
+    );
+  }
   try {
     return createPrivateKey(pem);
   } catch (cause) {
     throw certificateError(
       `the key of ${label} cannot be read`,
-      'It must be one private key in PEM without a passphrase, readable by the server only.',
+      'It must be one private key in PEM without a passphrase, readable by its owner only.',
       cause,
     );
   }
@@ -182,6 +207,38 @@ const requireChain = (
   );
 };
 
+/** Validates syntax, order and key. Returns the chain, leaf first. */
+const validatePair = (
+  pem: string,
+  keyPem: string,
+  label: string,
+): readonly [X509Certificate, ...X509Certificate[]] => {
+  const [leaf, ...rest] = parseCertificates(pem, label, ownChainLengthMax);
+  invariant(leaf !== undefined, 'parseCertificates returns at least one');
+  const key = parsePrivateKey(keyPem, label);
+  if (leaf.checkPrivateKey(key)) return [leaf, ...rest];
+  if (rest.some((certificate) => certificate.checkPrivateKey(key))) {
+    throw certificateError(
+      `the chain of ${label} is in the wrong order: the certificate of its key is not the first`,
+      'Put that certificate first, and after it the intermediate CAs, each after the one that it issued.',
+    );
+  }
+  throw certificateError(
+    `the key does not belong to ${label}`,
+    'Install the key that matches the certificate. If a renewal was interrupted, run it again.',
+  );
+};
+
+/** OpenSSL has the last word. A context that fails later would stop the port that gets it. */
+const requireAcceptedByTls = (options: SecureContextOptions, label: string): void => {
+  try {
+    createSecureContext(options);
+  } catch (cause) {
+    const message = `TLS cannot use ${label}: ${messageOf(cause)}`;
+    throw certificateError(message, 'Copy the original files again, or have it reissued.', cause);
+  }
+};
+
 /** Validates syntax, key, strength and dates. Returns the chain, leaf first. */
 const validateChain = (
   pem: string,
@@ -189,14 +246,7 @@ const validateChain = (
   label: string,
   nowMs: number,
 ): readonly [X509Certificate, ...X509Certificate[]] => {
-  const [leaf, ...rest] = parseCertificates(pem, label, ownChainLengthMax);
-  if (leaf === undefined) throw certificateError(`${label} is empty`, 'Copy the file again.');
-  if (!leaf.checkPrivateKey(parsePrivateKey(keyPem, label))) {
-    throw certificateError(
-      `the key does not belong to ${label}`,
-      'Install the key that matches the certificate. If a renewal was interrupted, run it again.',
-    );
-  }
+  const [leaf, ...rest] = validatePair(pem, keyPem, label);
   for (const certificate of [leaf, ...rest]) {
     requireDates(certificate, label, nowMs);
     requireStrength(certificate, label);
@@ -256,6 +306,7 @@ export const peerCertificateIdentity = (pem: string): CertificateIdentity => {
 export const checkIssuedMaterial = (material: PeerMaterial, label: string, nowMs: number): void => {
   const chain = validateChain(material.certificate, material.key, label, nowMs);
   requireChain(chain, validateAuthorities(material.ca, `the CA file of ${label}`, nowMs), label);
+  requireAcceptedByTls(peerServerOptions(material), label);
 };
 
 /**
@@ -295,4 +346,49 @@ export const checkHttpsMaterial = (material: HttpsMaterial, nowMs: number): void
   if (material.clientCa !== undefined) {
     validateAuthorities(material.clientCa, 'the client CA file', nowMs);
   }
+  requireAcceptedByTls(httpsServerOptions(material), label);
 };
+
+/**
+ * Refuses a chain that lacks a link, and has a CA that belongs to none: the intermediate of another
+ * CA. Like clients, it accepts intermediates in any order. A start does not check this, because some
+ * clients may have the missing link.
+ * @throws CodedError `certificate_invalid`
+ */
+export const checkHttpsChain = (pem: string, label: string): void => {
+  const chain = parseCertificates(pem, label, ownChainLengthMax);
+  const linked = new Set(chain.slice(0, 1));
+  for (const link of linked) {
+    for (const other of chain) {
+      if (other.raw.equals(link.raw) || isIssuedBy(link, other)) linked.add(other);
+    }
+  }
+  const stray = chain.find((certificate) => !linked.has(certificate));
+  if (stray === undefined || [...linked].some(isRoot)) return;
+  const nameOf = (name = ''): string => JSON.stringify(name.replaceAll('\n', ', '));
+  throw certificateError(
+    `the chain of ${label} is broken: it has ${nameOf(stray.subject)}, which is not the issuer ${nameOf([...linked].at(-1)?.issuer)}`,
+    'Put the intermediate certificates of the CA that issued it after the leaf, and no others.',
+  );
+};
+
+/** Checks that a file has certificates, all readable. @throws CodedError `certificate_invalid` */
+export const checkCertificates = (pem: string, path: string): void => {
+  // OpenSSL's own form of a CA, in the bundles of some systems.
+  const hasTrusted = pemBlocksIn(pem).some(({ label }) => label === 'TRUSTED CERTIFICATE');
+  if (!hasTrusted) parseCertificates(pem, path, authoritiesMax);
+};
+
+/**
+ * Validates a client's certificate and key. Whether it is still valid is for the server to say.
+ * @throws CodedError `certificate_invalid`
+ */
+export const checkClientPair = (
+  pair: { readonly cert: string; readonly key: string },
+  paths: readonly string[],
+): void =>
+  namingFiles(paths, () => {
+    const label = 'the client certificate';
+    validatePair(pair.cert, pair.key, label);
+    requireAcceptedByTls(pair, label);
+  });

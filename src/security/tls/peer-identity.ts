@@ -7,7 +7,6 @@ import type { TLSSocket } from 'node:tls';
 import type { UserField } from '#base/identity/certificate-uri.ts';
 import { type ClusterId, isUserName, type NodeName, type UserName } from '#base/identity/names.ts';
 import {
-  certificateBlocksIn,
   certificateIdentityOf,
   isStillTrusted,
   keyPinOf,
@@ -23,6 +22,7 @@ import {
   type IssuedCertificate,
   issuedMsOf,
 } from './deny-list.ts';
+import { certificateBlocksIn } from './pem.ts';
 import {
   clientCertificateBytes,
   verifiedCertificate,

@@ -24,17 +24,17 @@ export interface ReloadableMaterial<M> {
 
 /**
  * Performs the initial load.
- * @param load reads and validates the files
+ * @param load reads and validates the files. For a reload, it gets the material in use.
  * @throws the error from `load`, since there is no previous material at startup
  */
-export const reloadableMaterial = <M>(load: () => M): ReloadableMaterial<M> => {
+export const reloadableMaterial = <M>(load: (inUse?: M) => M): ReloadableMaterial<M> => {
   let current = load();
   return {
     current: () => current,
     tryReload: (accept) => {
       let loaded: M;
       try {
-        loaded = load();
+        loaded = load(current);
         if (isDeepStrictEqual(loaded, current)) return { kind: 'unchanged' };
         accept?.(loaded);
       } catch (error) {
@@ -64,10 +64,17 @@ export interface MaterialWatchOptions<M> {
 /** Reloads changed files and logs the result. A repeated failure is logged once. */
 export class MaterialWatch<M> {
   readonly #options: MaterialWatchOptions<M>;
-  #lastError = '';
+  #failure: CodedError | undefined;
 
   constructor(options: MaterialWatchOptions<M>) {
     this.#options = options;
+  }
+
+  /** Why the last poll did not take the files, and what to do. Undefined if they are in use. */
+  get refusal(): string | undefined {
+    if (this.#failure === undefined) return undefined;
+    const { message, details } = this.#failure;
+    return `${message}. ${details.hint ?? ''}`.trim();
   }
 
   /** Checks the files now. */
@@ -76,7 +83,7 @@ export class MaterialWatch<M> {
     const previous = material.current();
     const reload = material.tryReload(accept);
     if (reload.kind === 'kept') this.#logError(reload.error);
-    else this.#lastError = '';
+    this.#failure = reload.kind === 'kept' ? reload.error : undefined;
     if (reload.kind === 'reloaded') {
       log.info({ certificate: what }, 'reloaded the changed certificate files');
       onReloaded(previous, material.current());
@@ -85,8 +92,7 @@ export class MaterialWatch<M> {
   }
 
   #logError(error: CodedError): void {
-    if (error.message === this.#lastError) return;
-    this.#lastError = error.message;
+    if (error.message === this.#failure?.message) return;
     const { what, log } = this.#options;
     log.error(
       { certificate: what, err: error },

@@ -1,14 +1,13 @@
 // The methods that a node serves on its admin socket. Those that change the cluster return after
 // the commit.
 
-import { X509Certificate } from 'node:crypto';
 import type { Channel } from '#base/ipc/channel.ts';
 import type { ClusterOverview } from '#base/json/cluster-overview.ts';
 import { version } from '#base/version.ts';
 import type { Admission } from '#cluster/join/admission.ts';
 import type { PurgeStep } from '#cluster/peers/purge-messages.ts';
 import type { Order, RenewalService } from '#cluster/renewal/renewal-messages.ts';
-import { readPublicText } from '#config/data-directory/node-files.ts';
+import { readCertificates } from '#config/data-directory/pem-files.ts';
 import { databaseSizes } from '#db/storage/database-files.ts';
 import type {
   AdminDeny,
@@ -23,7 +22,7 @@ import type {
 import type { MemberRecord } from '#protocol/member.ts';
 import { nodeId } from '#raft/types.ts';
 import { removedUsers } from '#security/auth/auth-file.ts';
-import { builtInAuthorityOf, certificateBlocksIn } from '#security/tls/certificate.ts';
+import { builtInAuthorityOf, parseCertificateBlocks } from '#security/tls/certificate.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
 import { tryMeasure } from '#server/disk/disk-monitor.ts';
 import { lowBytesOf } from '#server/disk/disk-space.ts';
@@ -145,8 +144,8 @@ export const createAdminService = (channel: Channel, context: AdminContext) => {
 const trustsOtherCa = ({ config: { http }, outsideFiles }: RaftNode): boolean => {
   if (http.clientCa === undefined) return false;
   try {
-    return certificateBlocksIn(readPublicText(http.clientCa, outsideFiles.certificates)).some(
-      (block) => builtInAuthorityOf(new X509Certificate(block).subject) === undefined,
+    return parseCertificateBlocks(readCertificates(http.clientCa, outsideFiles.certificates)).some(
+      ({ subject }) => builtInAuthorityOf(subject) === undefined,
     );
   } catch {
     // The node goes on with the file that it read last. This must not prevent a denial.

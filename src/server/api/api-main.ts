@@ -38,9 +38,10 @@ import { createApiServer } from '#http/api-server.ts';
 import { openAuth } from '#security/auth/auth.ts';
 import { authFileRulesOf } from '#security/auth/auth-file.ts';
 import { failedReload } from '#security/auth/auth-file-watcher.ts';
-import { certificateBlocksIn, knownHosts } from '#security/tls/certificate.ts';
+import { knownHosts } from '#security/tls/certificate.ts';
 import { httpsExpiries } from '#security/tls/certificate-expiry.ts';
 import { identifyUser } from '#security/tls/peer-identity.ts';
+import { certificateBlocksIn } from '#security/tls/pem.ts';
 import { MaterialWatch, materialPollIntervalMs } from '#security/tls/reloadable-material.ts';
 import { limitChains } from '#security/tls/secure-context.ts';
 import { httpsServerOptions } from '#security/tls/tls-options.ts';
@@ -188,7 +189,7 @@ const openApiServer = async (
   });
   const pollCertificate = async (): Promise<void> => {
     await httpsFiles.fetch();
-    if (!httpsFiles.areInUse()) watch.poll();
+    watch.poll();
   };
   setInterval(() => void pollCertificate(), materialPollIntervalMs).unref();
   const metrics = new ProcessMetrics('api', systemEffects.files, nowMs);
@@ -222,6 +223,7 @@ const openApiServer = async (
       certificates: certificateExpiries(),
       tokens: auth.expiringTokens(),
       issuers: auth.unreachableIssuers(),
+      ...(watch.refusal !== undefined && { refusal: watch.refusal }),
     }),
     tokenUses: () => ({ sinceMs: performance.timeOrigin, uses: auth.tokenUses() }),
     setView: (view) => {

@@ -6,7 +6,7 @@ import { tryRefresh } from '#base/configured-files/file-group.ts';
 import { toCodedError } from '#base/errors.ts';
 import { lookUp } from '#base/io/name-lookup.ts';
 import type { NodeConfig } from '#config/config.ts';
-import { readPrivateText, readPublicText } from '#config/data-directory/node-files.ts';
+import { readCertificates, readPem, readPrivatePem } from '#config/data-directory/pem-files.ts';
 
 export type HostFiles = Readonly<Record<'certificates' | 'issuerCa', ConfiguredFiles>>;
 
@@ -15,18 +15,18 @@ export const createHostService = (
   { http, auth }: NodeConfig,
   { certificates, issuerCa }: HostFiles,
 ) => ({
-  /** The texts of `http.certificate`, `http.key` and `http.clientCa`, by path. */
+  /** The PEM of `http.certificate`, `http.key` and `http.clientCa`, by path. */
   readHttpsFiles: (): Readonly<Record<string, string>> => ({
-    [http.certificate]: readPublicText(http.certificate, certificates),
-    [http.key]: readPrivateText(http.key, certificates),
+    [http.certificate]: readPem(http.certificate, certificates),
+    [http.key]: readPrivatePem(http.key, certificates),
     ...(http.clientCa === undefined
       ? {}
-      : { [http.clientCa]: readPublicText(http.clientCa, certificates) }),
+      : { [http.clientCa]: readPem(http.clientCa, certificates) }),
   }),
 
   readIssuerCa: async (): Promise<string> => {
     await tryRefresh(issuerCa);
-    return auth.issuerCa === undefined ? '' : readPublicText(auth.issuerCa, issuerCa);
+    return auth.issuerCa === undefined ? '' : readCertificates(auth.issuerCa, issuerCa);
   },
 
   /** The addresses of an OpenID Connect issuer. */

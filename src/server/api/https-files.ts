@@ -1,11 +1,11 @@
 // An API server's HTTPS material, from the files that its node reads for it.
-import { isDeepStrictEqual } from 'node:util';
 import { type CodedError, toCodedError } from '#base/errors.ts';
 import type { Clock } from '#base/io/clock.ts';
 import type { Remote } from '#base/ipc/channel.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { loadHttpsMaterial } from '#security/tls/material.ts';
 import { reloadableMaterial } from '#security/tls/reloadable-material.ts';
+import type { HttpsMaterial } from '#security/tls/tls-options.ts';
 import type { HostService } from './host-service.ts';
 
 /**
@@ -19,14 +19,14 @@ export const openHttpsFiles = async (
   clock: Clock,
 ) => {
   let texts = await host.readHttpsFiles();
-  let loadedTexts = texts;
   let failure: CodedError | undefined;
-  const material = reloadableMaterial(() => {
+  const readFile = (path: string): string => {
     if (failure !== undefined) throw failure;
-    const loaded = loadHttpsMaterial(http, (path) => texts[path] ?? '', clock.wallMs());
-    loadedTexts = texts;
-    return loaded;
-  });
+    return texts[path] ?? '';
+  };
+  const material = reloadableMaterial((inUse?: HttpsMaterial) =>
+    loadHttpsMaterial(http, readFile, clock.wallMs(), inUse),
+  );
   const fetch = async (): Promise<void> => {
     try {
       texts = await host.readHttpsFiles();
@@ -35,7 +35,5 @@ export const openHttpsFiles = async (
       failure = toCodedError(error);
     }
   };
-  /** Whether the fetched files are those in use, so that checking them again can be skipped. */
-  const areInUse = (): boolean => failure === undefined && isDeepStrictEqual(texts, loadedTexts);
-  return { material, fetch, areInUse };
+  return { material, fetch };
 };

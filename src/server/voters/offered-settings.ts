@@ -7,7 +7,7 @@ import type { JoinSettings } from '#cluster/join/join-settings.ts';
 import type { NodeConfig } from '#config/config.ts';
 import { scopeOf } from '#config/scopes.ts';
 import { settings } from '#config/settings.ts';
-import { certificateBlocksIn } from '#security/tls/certificate.ts';
+import { certificateBlocksIn } from '#security/tls/pem.ts';
 
 /** Reads the store file again, because it can change while the node runs. */
 export const offeredSettings = (config: NodeConfig, files: FileReader): JoinSettings => {

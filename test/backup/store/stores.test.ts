@@ -396,7 +396,7 @@ test('a store file must be private and valid, and use TLS except on loopback', (
     [{ ...s3, prefix: 'a/../b' }, /prefix/],
     [{ ...s3, pathStyle: 'yes' }, /pathStyle/],
     [{ ...s3, accessKeyId: '' }, /need both "accessKeyId"/],
-    [{ ...s3, ca: 'none.pem' }, /cannot be read/],
+    [{ ...s3, ca: 'none.pem' }, /there is no .*none\.pem/],
   ];
   for (const [content, pattern] of invalid) assert.throws(() => read(content), pattern);
   assert.throws(

@@ -46,7 +46,7 @@ import {
 } from '#test/security/tls/der.ts';
 import 'reflect-metadata';
 import * as peculiar from '@peculiar/x509';
-import { encodePem } from '#security/tls/certificate.ts';
+import { encodePem } from '#security/tls/pem.ts';
 
 const holder: Holder = { kind: 'node', name: n1 };
 const ownUri = `spiffe://${cluster}/node/n1`;

@@ -4,7 +4,7 @@ import { createPrivateKey } from 'node:crypto';
 import { test } from 'node:test';
 import { isSealedKey, sealKey, unsealKey } from '#certs-tool/pki/sealed-key.ts';
 import { newPrivateKey } from '#security/tls/build-certificate.ts';
-import { encodePem } from '#security/tls/certificate.ts';
+import { encodePem } from '#security/tls/pem.ts';
 
 const passphrase = 'six random words are enough';
 const key = newPrivateKey();

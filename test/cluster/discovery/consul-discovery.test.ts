@@ -1,4 +1,5 @@
 // Consul discovery, against a fake server that validates requests.
+
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,6 +10,7 @@ import type { Discovery } from '#cluster/discovery/discovery.ts';
 import { discoveryPaths, openDiscovery } from '#cluster/discovery/discovery-config.ts';
 import { configWith } from '#test/config/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
+import { peerCa } from '#test/security/tls/hostile-certificates.ts';
 import { ConsulServer } from './consul-server.ts';
 
 const createDiscovery = (server: ConsulServer, name: string, token = server.token): Discovery =>
@@ -72,7 +74,7 @@ test('after a refusal, the settings file and the files that it names are read ag
     'cluster.discovery.config': path,
   });
   const discovery = openDiscovery(config, files);
-  writeFileSync(`${path}.ca`, 'unused without TLS');
+  writeFileSync(`${path}.ca`, peerCa.certificate);
   save({ token: 'new', datacenter: 'dc1', ca: 'consul.json.ca' });
   await assert.rejects(discovery.targets(), /403/);
   assert.equal((await discovery.targets()).length, 1);

@@ -11,7 +11,7 @@ import { openJoinListener } from '#cluster/join/join-listener.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
 import { formatJoinToken, type JoinToken, parseJoinToken } from '#cluster/join/token.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
-import { encodePem } from '#security/tls/certificate.ts';
+import { encodePem } from '#security/tls/pem.ts';
 import type { PeerMaterial } from '#security/tls/tls-options.ts';
 import {
   createClaim,

@@ -514,7 +514,8 @@ test('the directory of a node of a local cluster needs no credentials', async ()
 
 test("a client certificate is not accompanied by the administrator's password", async () => {
   const file = join(directory, 'credential');
-  writeFileSync(file, 'PEM', { mode: 0o600 });
+  const read = (name: string) => readFileSync(cluster.node(0).pathOf('certs', name), 'utf8');
+  writeFileSync(file, read('https.crt') + read('https.key'), { mode: 0o600 });
   const server = cluster.directory;
   assert.ok((await resolveConnection({ server })).authorization);
   const connection = await resolveConnection({ server, certificate: file, key: file });

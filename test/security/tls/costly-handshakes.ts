@@ -13,7 +13,7 @@ import { connect as connectTcp, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { type ConnectionOptions, connect, createSecureContext, type TLSSocket } from 'node:tls';
 import { ecdsaWithSha256 } from '#security/tls/build-certificate.ts';
-import { encodePem } from '#security/tls/certificate.ts';
+import { encodePem } from '#security/tls/pem.ts';
 import {
   bitString,
   booleanTrue,

@@ -9,7 +9,7 @@ import {
 } from 'node:crypto';
 import { clusterIdFrom } from '#base/identity/names.ts';
 import { ecdsaWithSha256 } from '#security/tls/build-certificate.ts';
-import { encodePem } from '#security/tls/certificate.ts';
+import { encodePem } from '#security/tls/pem.ts';
 import {
   authorityConstraints,
   authorityKeyUsage,

@@ -1,7 +1,9 @@
 // Who may sign JSON Web Tokens for a user. Signers are part of the user's entry in the auth file,
 // so they are replicated, reloaded and revoked like its other credentials.
+
 import { createPublicKey, hash, type KeyObject } from 'node:crypto';
 import type { SignerEntry } from '#security/auth/auth-file-schema.ts';
+import { pemBlocksIn } from '#security/tls/pem.ts';
 
 /** An OpenID Connect issuer, and what its token must say to log in as the user. */
 export interface IssuerSigner {
@@ -56,9 +58,15 @@ const idOf = (content: unknown): string => hash('sha256', JSON.stringify(content
 const publicKeyFrom = (text: string): KeyObject | undefined => {
   try {
     // `createPublicKey` would also accept a private key, which must not be stored.
-    const key = /^\s*-----BEGIN PUBLIC KEY-----[^-]+-----END PUBLIC KEY-----\s*$/.test(text)
-      ? createPublicKey(text)
-      : createPublicKey({ format: 'jwk', key: { kty: 'OKP', crv: 'Ed25519', x: rawKeyOf(text) } });
+    const [block] = pemBlocksIn(text);
+    const isOnlyBlock = block?.pem.replace(/\s/g, '') === text.replace(/\s/g, '');
+    const key =
+      isOnlyBlock && block?.label === 'PUBLIC KEY'
+        ? createPublicKey(text)
+        : createPublicKey({
+            format: 'jwk',
+            key: { kty: 'OKP', crv: 'Ed25519', x: rawKeyOf(text) },
+          });
     return key.asymmetricKeyType === 'ed25519' ? key : undefined;
   } catch {
     return undefined;

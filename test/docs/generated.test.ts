@@ -19,7 +19,7 @@ test('commands show the worst alarms first, each with what to do', () => {
     [
       'n2 Act now: Free disk space. See docs/guides/recovery.md#a-disk-is-full',
       'n2 Act now: Run `stockade status` on that node.',
-      'n1 Can wait: Replace the token, then revoke it. See docs/guides/users.md',
+      'n1 Can wait: Replace the token, then revoke it. Or renew the client certificate. See docs/guides/users.md',
     ],
   );
 });

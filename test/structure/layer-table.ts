@@ -103,7 +103,7 @@ const impureLayers = layersWithEffects.map((layer) => `${layer}/`);
 const sqliteLayers = impureLayers.filter((layer) => /^db\/(?!workers)/.test(layer));
 
 /** HTTP servers and clients. */
-const httpUsers = ['security/auth/jwt/', 'http/', 'cli/', 'cluster/', 'backup/store/'];
+const httpUsers = ['base/io/http-request.ts', 'http/', 'cli/', 'cluster/', 'backup/store/'];
 
 /**
  * All permitted external modules. A name that ends in `/` matches a whole scope.

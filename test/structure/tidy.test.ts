@@ -55,15 +55,19 @@ test('DOS-14 only security/tls/presented-certificates.ts reads the certificates 
 
 test('DOS-15 TLS contexts are made in security/tls/secure-context.ts, and servers are behind a queue', () => {
   const makesTls =
-    /^import \{[^}]*\b(?:connect|createSecureContext|createServer|get|request|Agent)\b[^}]*\} from 'node:(?:tls|https)'|new TLSSocket\(/m;
+    /^import \{[^}]*\b(?:connect|createSecureContext|createServer|get|request|Agent)\b[^}]*\} from 'node:(?:tls|https)'|new TLSSocket\(|sendHttpRequest\(/m;
   const isBounded = (text: string): boolean =>
     !/^import \{[^}]*\b(?:connect|createSecureContext)\b[^}]*\} from 'node:tls'/m.test(text) &&
     /new HandshakeQueue\(|withBoundedContext\(/.test(text);
   const unbounded = productFiles.filter(({ text }) => makesTls.test(text) && !isBounded(text));
   assert.deepEqual(unbounded.map(({ path }) => path).sort(), [
+    // Its callers bring the context.
+    'src/base/io/http-request.ts',
     // These have a process of their own, which can stall nothing else.
     'src/cli/client/api-client.ts',
     'src/cli/up/serve.ts',
+    // It only tries whether a context can be made.
+    'src/security/tls/material.ts',
     'src/security/tls/secure-context.ts',
   ]);
 });

@@ -5,6 +5,7 @@ import { type GeneratedFile, replaceIn } from './generated-file.ts';
 const places: Readonly<Record<string, RegExp>> = {
   'package-lock.json': /(?<="name": "stockadedb",\s+"version": ")[^"]+/g,
   'clients/javascript/package.json': /(?<="version": ")[^"]+/,
+  'clients/javascript/src/endpoint.ts': /(?<='stockadedb-client\/)[^']+/,
   'clients/python/pyproject.toml': /(?<=^version = ")[^"]+/m,
   'src/base/version.ts': /(?<=const version = ')[^']+/,
   'config/helm/stockade/Chart.yaml': /(?<=^(?:version|appVersion): ).+/gm,

@@ -3,7 +3,7 @@
 import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { type ConnectionOptions, invalidOption } from './options.ts';
-import { isPath, type PemSources, type Tls, tlsFrom } from './pem.ts';
+import { asciiOf, isPath, type PemSources, type Tls, tlsFrom } from './pem.ts';
 import { Stopwatch } from './time.ts';
 
 /** Files that could not be used are read again this often, even if they have not changed. */
@@ -78,7 +78,7 @@ const versionOf = (paths: readonly string[]): string => {
 
 /** A token that was read from a file ends with a newline. */
 const tokenFrom = (token: unknown): string => {
-  const trimmed = typeof token === 'string' ? token.trim() : '';
+  const trimmed = typeof token === 'string' ? asciiOf(token).trim() : '';
   if (/^[!-~]+$/.test(trimmed)) return trimmed;
   throw invalidOption('"token" is empty or no string, or has characters that no token has');
 };

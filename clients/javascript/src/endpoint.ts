@@ -21,6 +21,9 @@ const probeBytesMax = 65_536;
 /** Matches an error's code and message, because not every runtime sets `authorizationError`. */
 const tlsFailure = /^(?:EPROTO|ERR_SSL_|ERR_TLS_|\w*CERT)| certificate(?![\w.-])/;
 
+/** `npm run generate` copies the version from package.json. Some firewalls require this header. */
+const userAgent = 'stockadedb-client/1.7.0';
+
 /** A POST if it has a body, and otherwise a GET. */
 export interface HttpRequest {
   readonly path: string;
@@ -58,11 +61,12 @@ export class Endpoint {
   }
 
   /** Starts a request. It has no time limit, so the caller must abandon it if it takes too long. */
-  send({ path, tls, headers, body }: HttpRequest): Exchange {
+  send({ path, tls, headers: given, body }: HttpRequest): Exchange {
     const agent = this.#pools.get(tls) ?? new Pool();
     this.#pools.set(tls, agent);
     agent.closeStaleConnections();
     const method = body === undefined ? 'GET' : 'POST';
+    const headers = { 'user-agent': userAgent, ...given };
     // `rejectUnauthorized` is stated, so that NODE_TLS_REJECT_UNAUTHORIZED=0 does not apply.
     const options = { agent, method, path, headers, rejectUnauthorized: true, ...tls };
     return new Exchange(this.url, httpsRequest(this.url, options), body);

@@ -15,9 +15,18 @@ export type Tls = Readonly<Partial<Record<Name, string>>>;
 
 const beginning = '-----BEGIN';
 
+/**
+ * The text of a token or of PEM, which is ASCII. PowerShell writes files in UTF-16. Read as UTF-8,
+ * also by the application, they begin with two invalid bytes, and have a NUL for each character.
+ */
+export const asciiOf = (source: Pem): string => {
+  const text = Buffer.from(source).toString();
+  return text.startsWith('\ufffd\ufffd') ? text.slice(2).replaceAll('\0', '') : text;
+};
+
 /** Otherwise the option has the PEM itself. */
 export const isPath = (source: Pem | undefined): source is string =>
-  typeof source === 'string' && !source.includes(beginning);
+  typeof source === 'string' && !asciiOf(source).includes(beginning);
 
 /** @throws TypeError with the code `OPTION_INVALID` */
 export const tlsFrom = ({ ca, cert, key }: PemSources): Tls => {
@@ -56,7 +65,7 @@ const isCertificate = (block: string): boolean => {
 
 /** Restores the line breaks, which a variable often has as `\n` or as spaces. */
 const blocksFrom = (name: Name, source: Pem): readonly string[] => {
-  const text = Buffer.from(isPath(source) ? readOptionFile(name, source) : source).toString();
+  const text = asciiOf(isPath(source) ? readOptionFile(name, source) : source);
   const matches = [...text.matchAll(/-----BEGIN ([A-Z\d ]+)-----([^-]*)-----END \1-----/g)];
   if (matches.length === 0 || matches.length !== text.split(beginning).length - 1)
     throw invalidOption(`"${name}" is not in PEM format, or is cut off or encrypted`);

@@ -200,7 +200,7 @@ const table = {
   },
   token_expiring: {
     severity: 'ticket',
-    action: 'Replace the token, then revoke it.',
+    action: 'Replace the token, then revoke it. Or renew the client certificate.',
     guide: 'docs/guides/users.md',
   },
   issuer_unreachable: {

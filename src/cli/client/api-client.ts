@@ -3,10 +3,11 @@
 
 import { X509Certificate } from 'node:crypto';
 import type { Agent as HttpAgent, IncomingMessage } from 'node:http';
-import { Agent, request as httpsRequest, type RequestOptions } from 'node:https';
+import { Agent } from 'node:https';
 import type { Readable } from 'node:stream';
 import { CodedError, type ErrorCode, isErrorCode } from '#base/errors.ts';
 import { readBounded } from '#base/io/file-streams.ts';
+import { sendHttpRequest } from '#base/io/http-request.ts';
 import { plainHttp } from '#base/io/plain-http.ts';
 import { builtInAuthorityOf } from '#security/tls/certificate.ts';
 import {
@@ -68,36 +69,25 @@ export class ApiClient {
    *
    * @throws CodedError `unreachable`, `certificate_invalid`
    */
-  open(request: ApiRequest): Promise<ApiResponse> {
+  async open(request: ApiRequest): Promise<ApiResponse> {
     const { method, path, body, type, idempotencyKey, timeoutMs = idleTimeoutMs, signal } = request;
     const { url, authorization } = this.connection;
-    const options: RequestOptions = {
+    const response = await sendHttpRequest(new URL(path, url), {
       method: method ?? (body === undefined ? 'GET' : 'POST'),
       agent: this.#agent,
-      timeout: timeoutMs,
+      body,
+      timeoutMs,
+      isIdleTimeout: true,
       signal,
       headers: {
         ...(authorization === undefined ? {} : { authorization }),
         ...(idempotencyKey === undefined ? {} : { 'idempotency-key': idempotencyKey }),
         ...(body === undefined ? {} : { 'content-type': type ?? 'application/json' }),
       },
-    };
-    return new Promise((resolve, reject) => {
-      const fail = (error: Error): void => reject(connectionError(this.connection, error));
-      const onResponse = (response: IncomingMessage): void =>
-        resolve({ status: response.statusCode ?? 0, body: response });
-      const target = new URL(path, url);
-      const outgoing =
-        url.protocol === 'https:'
-          ? httpsRequest(target, options, onResponse)
-          : plainHttp.request(target, options, onResponse);
-      outgoing.on('timeout', () => outgoing.destroy(new Error('the request timed out')));
-      outgoing.on('error', fail);
-      if (typeof body === 'object') {
-        body.on('error', (error) => outgoing.destroy(error));
-        body.pipe(outgoing);
-      } else outgoing.end(body);
+    }).catch((error: Error) => {
+      throw connectionError(this.connection, error);
     });
+    return { status: response.statusCode ?? 0, body: response };
   }
 
   /**

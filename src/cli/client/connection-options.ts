@@ -212,10 +212,20 @@ const credentialsHintOf = (
   return `The password is the one in ${passwordFile}: if ${user} has a new one, write it there, or give --user and --password-file.`;
 };
 
+/** Requests go to paths from the root, where another service would get them and the credentials. */
+const serverUrlFrom = (text: string): URL => {
+  const url = URL.parse(text);
+  if (url !== null && url.href === `${url.origin}/`) return url;
+  // The text may have a password or a token.
+  throw new CodedError('usage', 'the URL of a server must have only a host and a port', {
+    hint: `Give ${url?.origin ?? 'https://host:port'} if Stockade answers there. It cannot be served under a path. Credentials go into --user or --token-file.`,
+  });
+};
+
 /** @throws CodedError `usage`, `file_permissions`, `safety_check` */
 export const resolveConnection = async (options: ConnectionOptions): Promise<ServerConnection> => {
   const defaults = await resolveTarget(options);
-  const url = new URL(defaults.url);
+  const url = serverUrlFrom(defaults.url);
   const loopback = ['127.0.0.1', 'localhost', '[::1]'].includes(url.hostname);
   if (url.protocol !== 'https:' && !loopback) {
     throw new CodedError('usage', 'credentials are not sent over plain HTTP to another machine', {

@@ -1,11 +1,12 @@
 // What `stockade up` does between starting its nodes and stopping them.
 
-import { Agent, request } from 'node:https';
+import { Agent } from 'node:https';
 import { createSecureContext } from 'node:tls';
 import { report, type StopRequest } from '#base/command-line/process-io.ts';
 import { isLoopback } from '#base/identity/loopback.ts';
 import { systemClock } from '#base/io/clock.ts';
 import { systemFiles } from '#base/io/file-system.ts';
+import { sendHttpRequest } from '#base/io/http-request.ts';
 import { pollUntil } from '#base/io/timers.ts';
 import { listDirectory } from '#cli/admission/node-location.ts';
 import { withClient } from '#cli/client/api-client.ts';
@@ -118,12 +119,7 @@ const waitForFirstBackup = async ({ layout, stop, progress }: ServeOptions): Pro
 
 /** Whether /readyz responds with 200. */
 const isReady = (address: string, agent: Agent): Promise<boolean> =>
-  new Promise((resolve) => {
-    const probe = request(`https://${address}/readyz`, { timeout: 10_000, agent }, (response) => {
-      response.resume();
-      resolve(response.statusCode === 200);
-    });
-    probe.on('timeout', () => probe.destroy());
-    probe.on('error', () => resolve(false));
-    probe.end();
-  });
+  sendHttpRequest(new URL(`https://${address}/readyz`), { timeoutMs: 10_000, agent }).then(
+    (response) => response.resume().statusCode === 200,
+    () => false,
+  );

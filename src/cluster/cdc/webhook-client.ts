@@ -1,11 +1,11 @@
 // The webhook's HTTP client. It requires TLS 1.2 or newer, follows no redirects, and limits the
 // time and size of responses. Errors never contain secrets.
 import { createHmac } from 'node:crypto';
-import type { ClientRequest, IncomingMessage } from 'node:http';
-import { Agent, request as secureRequest } from 'node:https';
+import { Agent } from 'node:https';
 import { CodedError, messageOf } from '#base/errors.ts';
+import { readBounded } from '#base/io/file-streams.ts';
 import { type FileSystem, systemErrorCode } from '#base/io/file-system.ts';
-import { plainHttp } from '#base/io/plain-http.ts';
+import { RequestTimeout, sendHttpRequest } from '#base/io/http-request.ts';
 import { readPrivateFile } from '#base/io/private-path.ts';
 import { textOf } from '#base/text/decode.ts';
 import { readCertificates, readClientPair } from '#config/data-directory/pem-files.ts';
@@ -81,9 +81,9 @@ const failureOfStatus = (status: number): PostFailure | undefined =>
     ? undefined
     : { kind: failureKinds.get(status) ?? 'other', message: `the receiver returned ${status}` };
 
-const failureOfError = (error: Error): PostFailure => ({
+const failureOfError = (error: unknown): PostFailure => ({
   kind: failureKinds.get(systemErrorCode(error)) ?? 'other',
-  message: error.message || String(error),
+  message: messageOf(error) || String(error),
 });
 
 /** Sends to one receiver, one request at a time. */
@@ -121,38 +121,30 @@ export class WebhookClient {
     }
   }
 
-  #send(body: Buffer): Promise<PostFailure | undefined> {
+  async #send(body: Buffer): Promise<PostFailure | undefined> {
     const { agent } = this.#credentials;
     if (agent !== this.#agentInUse) this.#agentInUse?.destroy();
     this.#agentInUse = agent;
-    return new Promise((resolve) => {
-      const { endpoint, transmitTimeoutMs } = this.#settings;
-      const url = new URL(endpoint);
-      const options = { method: 'POST', headers: this.#headers(body) };
-      const request: ClientRequest =
-        url.protocol === 'https:'
-          ? secureRequest(url, { ...options, agent })
-          : plainHttp.request(url, options);
-      const finish = (failure: PostFailure | undefined): void => {
-        clearTimeout(timer);
-        resolve(failure);
-      };
-      const timer = setTimeout(() => {
-        finish({ kind: 'unfinished', message: `no response within ${transmitTimeoutMs} ms` });
-        request.destroy();
-      }, transmitTimeoutMs);
-      request.on('error', (error) => finish(failureOfError(error)));
-      request.on('response', (response: IncomingMessage) => {
-        let bytes = 0;
-        response.on('data', (chunk: Buffer) => {
-          bytes += chunk.length;
-          if (bytes > responseBytesMax) request.destroy();
-        });
-        response.on('error', () => undefined);
-        response.on('close', () => finish(failureOfStatus(response.statusCode ?? 0)));
+    const { endpoint, transmitTimeoutMs: timeoutMs } = this.#settings;
+    const url = new URL(endpoint);
+    let status: number | undefined;
+    try {
+      const response = await sendHttpRequest(url, {
+        method: 'POST',
+        headers: this.#headers(body),
+        body,
+        timeoutMs,
+        ...(url.protocol === 'https:' && { agent }),
       });
-      request.end(body);
-    });
+      status = response.statusCode;
+      await readBounded(response, responseBytesMax);
+    } catch (error) {
+      if (error instanceof RequestTimeout)
+        return { kind: 'unfinished', message: `no response within ${timeoutMs} ms` };
+      // A status counts even if its body breaks off.
+      if (status === undefined) return failureOfError(error);
+    }
+    return failureOfStatus(status ?? 0);
   }
 
   #headers(body: Buffer): Record<string, string> {

@@ -1,12 +1,10 @@
 // The HTTP client for Consul and etcd, with time and size limits. It tries each endpoint in turn,
 // then all of them once more after a pause.
 
-import type { IncomingMessage } from 'node:http';
-import { request as secureRequest } from 'node:https';
 import { messageOf } from '#base/errors.ts';
 import { readBounded } from '#base/io/file-streams.ts';
+import { sendHttpRequest } from '#base/io/http-request.ts';
 import { lookUp, toLookupFunction } from '#base/io/name-lookup.ts';
-import { plainHttp } from '#base/io/plain-http.ts';
 import { withBoundedContext } from '#security/tls/secure-context.ts';
 
 export interface StoreAccess {
@@ -74,20 +72,15 @@ const sendRequest = async (
   { method, path, headers, body }: StoreRequest,
 ): Promise<StoreResponse> => {
   const url = new URL(path, endpoint);
-  const options = {
+  const tls = { minVersion: 'TLSv1.2' as const, ca, cert, key };
+  const response = await sendHttpRequest(url, {
     method,
     headers: body === undefined ? headers : { ...headers, 'content-type': 'application/json' },
-    agent: false as const,
+    body,
+    agent: false,
     lookup: toLookupFunction(lookUp),
-    signal: AbortSignal.timeout(requestTimeoutMs),
-  };
-  const tls = { minVersion: 'TLSv1.2' as const, ca, cert, key };
-  const outgoing =
-    url.protocol === 'https:'
-      ? secureRequest(url, { ...options, ...withBoundedContext(tls) })
-      : plainHttp.request(url, options);
-  const response = await new Promise<IncomingMessage>((resolve, reject) => {
-    outgoing.on('response', resolve).on('error', reject).end(body);
+    timeoutMs: requestTimeoutMs,
+    ...(url.protocol === 'https:' && withBoundedContext(tls)),
   });
   const content = await readBounded(response, responseBytesMax);
   if (content.length > responseBytesMax) throw new Error('the response is too large');

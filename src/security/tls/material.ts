@@ -1,6 +1,6 @@
 // Loads and validates certificates and keys, at startup and before a reload: syntax, key pairing,
-// chain, validity period, strength and purpose, and then whether TLS accepts them. The caller checks
-// file ownership and permissions.
+// chain, validity period, strength and purpose, and then whether TLS accepts them. The caller
+// checks file ownership and permissions.
 
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
@@ -351,8 +351,8 @@ export const checkHttpsMaterial = (material: HttpsMaterial, nowMs: number): void
 
 /**
  * Refuses a chain that lacks a link, and has a CA that belongs to none: the intermediate of another
- * CA. Like clients, it accepts intermediates in any order. A start does not check this, because some
- * clients may have the missing link.
+ * CA. Like clients, it accepts intermediates in any order. A start does not check this, because
+ * some clients may have the missing link.
  * @throws CodedError `certificate_invalid`
  */
 export const checkHttpsChain = (pem: string, label: string): void => {

@@ -72,8 +72,8 @@ export const certificateBlocksIn = (text: string): readonly string[] =>
     .map(({ pem }) => pem.trimEnd());
 
 /**
- * What a damaged block leaves: a boundary, the start of one at the end of the file, or the dashes of
- * an ASCII file that was appended to one in UTF-16.
+ * What a damaged block leaves: a boundary, the start of one at the end of the file, or the dashes
+ * of an ASCII file that was appended to one in UTF-16.
  */
 const remains = /-----(?:BEGIN|END)|\n-{1,5}(?:B|BE|BEG|BEGI)?$|\u2d2d{2}/;
 

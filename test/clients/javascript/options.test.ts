@@ -1,9 +1,14 @@
 // `connection` refuses options that cannot work, before anything is sent.
 import assert from 'node:assert/strict';
+import { X509Certificate } from 'node:crypto';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { rootCertificates } from 'node:tls';
 import { inspect } from 'node:util';
 import { newPrivateKey } from '#security/tls/build-certificate.ts';
+import { temporaryDirectory } from '#test/db/support.ts';
+import { Credentials } from '../../../clients/javascript/src/credentials.ts';
 import { type ConnectionOptions, connection } from '../../../clients/javascript/src/index.ts';
 
 const urls = 'https://db1:4001';
@@ -45,6 +50,22 @@ test('an invalid option is named, and its value is never quoted', () => {
       () => connection(options),
       (error) => !inspect(error).includes('secret'),
     );
+  }
+});
+
+test('a token and PEM may come from files with a byte order mark, or in UTF-16', async (t) => {
+  const path = join(temporaryDirectory(t), 'ca.crt');
+  for (const encode of [
+    (text: string) => Buffer.from(`\ufeff${text}\r\n`),
+    (text: string) => Buffer.from(`\ufeff${text}\r\n`, 'utf16le'),
+    (text: string) => Buffer.from(`\ufeff${text}\r\n`, 'utf16le').swap16(),
+  ]) {
+    writeFileSync(path, encode(certificate));
+    for (const ca of [path, encode(certificate), String(encode(certificate))]) {
+      const credentials = new Credentials({ urls, ca, token: () => String(encode('secret')) });
+      const { token, tls } = await credentials.current();
+      assert.deepEqual([token, tls.ca], ['secret', new X509Certificate(certificate).toString()]);
+    }
   }
 });
 

@@ -90,6 +90,17 @@ test("an issuer's tokens log in, also after it changes its keys", async (context
   assert.equal(await outcome(issuer.token()), 'app');
 });
 
+test('a key works if it is listed twice, or shares its ID with another', async (context) => {
+  const { issuer, outcome, advance } = await setUp(context);
+  const other = { ...newSigningKey(), kid: issuer.key.kid };
+  issuer.listedKeys = [other, other];
+  assert.match(await outcome(issuer.sign({})), /SIGNATURE_VERIFICATION_FAILED/);
+  issuer.listedKeys = [other, issuer.key, issuer.key];
+  advance(fetchPauseMs);
+  assert.equal(await outcome(issuer.sign({})), 'app');
+  assert.match(await outcome(issuer.sign({ exp: 1 })), /JWT_EXPIRED/);
+});
+
 const minuteMs = 60_000;
 
 test('JWT-04 the first token with a withdrawn key is refused, even if the issuer is slow', async (context) => {

@@ -34,6 +34,8 @@ export class OidcIssuer {
   state: 'up' | 'failing' | 'silent' = 'up';
   /** How long it takes to respond. */
   delayMs = 0;
+  /** Served in place of the provider's keys, which must have different IDs. */
+  listedKeys: readonly SigningKey[] | undefined;
 
   private constructor() {
     const cluster = clusterIdFrom('0'.repeat(32));
@@ -42,9 +44,17 @@ export class OidcIssuer {
     this.ca = authority.certificate;
     this.#server = createServer({ cert: certificate, key }, (request, response) => {
       if (request.method === 'GET') this.fetches += 1;
-      if (this.state === 'up')
+      // As behind a firewall with AWS's core rules.
+      if (request.method === 'GET' && !request.headers['user-agent']) response.writeHead(403).end();
+      else if (request.url === '/jwks' && this.listedKeys !== undefined) {
+        const keys = this.listedKeys.map(({ kid, publicKey }) => ({
+          ...publicKey.export({ format: 'jwk' }),
+          kid,
+        }));
+        response.end(JSON.stringify({ keys }));
+      } else if (this.state === 'up')
         setTimeout(() => void this.#handle?.(request, response), this.delayMs);
-      if (this.state === 'failing') response.writeHead(503).end();
+      else if (this.state === 'failing') response.writeHead(503).end();
     });
   }
 

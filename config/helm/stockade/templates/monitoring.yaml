@@ -261,6 +261,12 @@ spec:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
             action: "Run `stockade status` in that pod to see the message. Renew the certificate or CA with the command in the message. See docs/guides/certificates.md"
         - alert: StockadePodAlarm
+          expr: stockade_alarm{alarm="certificate_refused", {{ $cluster }}} == 1
+          labels: { severity: ticket, alarm: certificate_refused }
+          annotations:
+            summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
+            action: "Run `stockade status` in that pod to see the message. Correct the files in the message. The node uses the previous ones, and may not start again until then. See docs/guides/own-pki.md#files"
+        - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="renewal_failed", {{ $cluster }}} == 1
           labels: { severity: ticket, alarm: renewal_failed }
           annotations:
@@ -283,7 +289,7 @@ spec:
           labels: { severity: ticket, alarm: token_expiring }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Run `stockade status` in that pod to see the message. Replace the token, then revoke it. See docs/guides/users.md"
+            action: "Run `stockade status` in that pod to see the message. Replace the token, then revoke it. Or renew the client certificate. See docs/guides/users.md"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="issuer_unreachable", {{ $cluster }}} == 1
           for: 10m
@@ -362,7 +368,7 @@ spec:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
             action: "Run `stockade status` in that pod to see the message. Apply the edited auth file, or delete it to discard the edit. See docs/guides/users.md#replicated-users"
         - alert: StockadePodAlarm
-          expr: stockade_alarm{alarm!~"apply_stalled|apply_blocked|log_stalled|writes_stalled|link_stalled|disk_full|files_missing|quota_exceeded|readers_failed|api_failed|outcomes_differ|content_differs|history_lost|impossible_term|archive_failed|archive_unknown|archive_forked|rebuild_failed|audit_failed|users_differ|disk_slow|memory_low|snapshot_failed|quarantined|values_unverified|removed|peer_outdated|clock_differs|certificate_expiring|renewal_failed|renewer_missing|handshakes_unbounded|token_expiring|issuer_unreachable|backup_failed|store_failed|backup_damaged|drill_failed|store_not_shared|cdc_failed|audit_changed|logging_failed|file_stalled|settings_differ|auth_file_ignored", {{ $cluster }}} == 1
+          expr: stockade_alarm{alarm!~"apply_stalled|apply_blocked|log_stalled|writes_stalled|link_stalled|disk_full|files_missing|quota_exceeded|readers_failed|api_failed|outcomes_differ|content_differs|history_lost|impossible_term|archive_failed|archive_unknown|archive_forked|rebuild_failed|audit_failed|users_differ|disk_slow|memory_low|snapshot_failed|quarantined|values_unverified|removed|peer_outdated|clock_differs|certificate_expiring|certificate_refused|renewal_failed|renewer_missing|handshakes_unbounded|token_expiring|issuer_unreachable|backup_failed|store_failed|backup_damaged|drill_failed|store_not_shared|cdc_failed|audit_changed|logging_failed|file_stalled|settings_differ|auth_file_ignored", {{ $cluster }}} == 1
           labels: { severity: page }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}

@@ -3,15 +3,14 @@
 // and can tell whether the key of an open login is still published.
 
 import { createPublicKey, hash, type KeyObject } from 'node:crypto';
-import { once } from 'node:events';
-import type { IncomingMessage } from 'node:http';
-import { get } from 'node:https';
 import { getCACertificates } from 'node:tls';
 import type { JWK, JWTVerifyGetKey } from 'jose';
 import * as errors from 'jose/errors';
 import { createLocalJWKSet } from 'jose/jwks/local';
 import * as Type from 'typebox';
 import { messageOf } from '#base/errors.ts';
+import { readBounded } from '#base/io/file-streams.ts';
+import { sendHttpRequest } from '#base/io/http-request.ts';
 import { type LookUp, toLookupFunction } from '#base/io/name-lookup.ts';
 import { parseMessage } from '#base/json/schema.ts';
 import { withBoundedContext } from '#security/tls/secure-context.ts';
@@ -75,14 +74,14 @@ export class IssuerKeys {
     const arrivedMs = this.#options.nowMs();
     await this.#fetchAfter(arrivedMs - keysAgeMsMax);
     try {
-      return await verify(this.#find);
+      return await this.#tryKeys(verify);
     } catch (error) {
       const mayBeNewKey =
         error instanceof errors.JWKSNoMatchingKey ||
         error instanceof errors.JWSSignatureVerificationFailed;
       if (!mayBeNewKey) throw error;
       await this.#fetchAfter(arrivedMs - fetchPauseMs);
-      return verify(this.#find);
+      return this.#tryKeys(verify);
     }
   }
 
@@ -96,6 +95,23 @@ export class IssuerKeys {
     if (this.#attemptedMs === Number.NEGATIVE_INFINITY) return;
     const intervalMs = this.failure === undefined ? refreshMs : retryMs;
     void this.#fetchAfter(this.#options.nowMs() - intervalMs);
+  }
+
+  /** Several keys fit a token if the issuer lists one twice, or gives them the same ID or none. */
+  async #tryKeys<Result>(verify: (find: JWTVerifyGetKey) => Promise<Result>): Promise<Result> {
+    try {
+      return await verify(this.#find);
+    } catch (error) {
+      if (!(error instanceof errors.JWKSMultipleMatchingKeys)) throw error;
+      for await (const key of error) {
+        try {
+          return await verify(() => key);
+        } catch (failure) {
+          if (!(failure instanceof errors.JWSSignatureVerificationFailed)) throw failure;
+        }
+      }
+      throw new errors.JWSSignatureVerificationFailed();
+    }
   }
 
   readonly #find: JWTVerifyGetKey = (header, token) => {
@@ -139,22 +155,18 @@ export class IssuerKeys {
   /** Only HTTPS, and no redirects. */
   async #download(url: string): Promise<string> {
     const { readIssuerCa, lookUp } = this.#options;
+    const target = new URL(url);
+    if (target.protocol !== 'https:') throw new Error(`${url} is not an HTTPS URL`);
     const ca = readIssuerCa && [...getCACertificates(), await readIssuerCa()];
-    const request = get(url, {
+    const response = await sendHttpRequest(target, {
       ...withBoundedContext({ ca }),
       agent: false,
-      signal: AbortSignal.timeout(fetchTimeoutMs),
+      timeoutMs: fetchTimeoutMs,
       ...(lookUp && { lookup: toLookupFunction(lookUp) }),
     });
-    // After the response has begun, errors also end the loop below.
-    request.on('error', () => undefined);
-    const [response] = (await once(request, 'response')) as [IncomingMessage];
-    let text = '';
-    for await (const chunk of response.setEncoding('utf8')) {
-      text += chunk;
-      if (text.length > documentBytesMax) throw new Error(`${url} is too large`);
-    }
+    const content = await readBounded(response, documentBytesMax);
+    if (content.length > documentBytesMax) throw new Error(`${url} is too large`);
     if (response.statusCode !== 200) throw new Error(`${url} returned ${response.statusCode}`);
-    return text;
+    return content.toString();
   }
 }

@@ -104,6 +104,8 @@ export interface ApiServer {
    * every connection that has a certificate, as needed when the trusted authorities change.
    */
   sweepCertificates(all?: boolean): void;
+  /** A message for each client certificate that is in use and expires soon. */
+  expiringCertificates(): readonly string[];
   /** Whether the requests in progress are too small to make a garbage collection long. */
   isQuiet(): boolean;
   /** Why /readyz would respond with 503, or an empty string. */
@@ -172,6 +174,7 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
       return connections.closeRevoked(reload);
     },
     isQuiet: () => services.memory.requestBytes + services.queue.bytes < quietBytesMax,
+    expiringCertificates: () => certificates?.expiring() ?? [],
     sweepCertificates: (all = false) => {
       certificates?.sweep(all);
       running.check();

@@ -3,6 +3,8 @@
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import type { IssuedCertificate } from '#security/tls/deny-list.ts';
+import { ExpiringClients } from '#security/tls/expiring-clients.ts';
+import type { CertificateClaim } from '#security/tls/unverified-certificate.ts';
 import type { ConnectionTable } from './connections/connection-table.ts';
 
 interface ValidCertificate extends IssuedCertificate {
@@ -15,7 +17,14 @@ export type ClientIdentity =
   | { readonly kind: 'none' }
   | (ValidCertificate & { readonly kind: 'user'; readonly name: string })
   | (ValidCertificate & { readonly kind: 'unnamed' })
-  | { readonly kind: 'refused'; readonly reason: string };
+  | RefusedIdentity;
+
+export interface RefusedIdentity {
+  readonly kind: 'refused';
+  readonly reason: string;
+  /** Set if it has expired. Only for logs. */
+  readonly claim?: CertificateClaim;
+}
 
 export interface ClientCertificateOptions {
   readonly identify: (socket: TLSSocket) => ClientIdentity;
@@ -31,6 +40,7 @@ export class ClientCertificates {
   readonly #options: ClientCertificateOptions;
   readonly #connections: ConnectionTable;
   readonly #identities = new WeakMap<Socket, ClientIdentity>();
+  readonly #expiring = new ExpiringClients();
   /** Open connections that have used a valid certificate. */
   readonly #socketsWithCertificate = new Set<Socket>();
   /** The handshake of a connection with a lower `sequence` may have used a CA that is now gone. */
@@ -44,16 +54,25 @@ export class ClientCertificates {
   /** The identity that the connection's certificate proves at this moment. */
   identityOf(socket: Socket): ClientIdentity {
     const identity = this.#validate(socket);
-    if (identity.kind === 'refused') this.#options.onRefused?.();
-    else if (
+    if (identity.kind === 'refused') {
+      this.#options.onRefused?.();
+      if (identity.claim) this.#expiring.noteRefusal(identity.claim.serial, this.#options.wallMs());
+    } else if (
       identity.kind !== 'none' &&
       !socket.destroyed &&
       !this.#socketsWithCertificate.has(socket)
     ) {
       this.#socketsWithCertificate.add(socket);
+      this.#expiring.noteUse(identity, this.#options.wallMs());
       socket.once('close', () => this.#socketsWithCertificate.delete(socket));
     }
     return identity;
+  }
+
+  /** A message for each certificate that is in use and expires soon. */
+  expiring(): readonly string[] {
+    const { wallMs, denied = () => false } = this.#options;
+    return this.#expiring.describe(wallMs(), denied);
   }
 
   /** Like `identityOf`, but it is not counted as a refusal. */
@@ -66,9 +85,11 @@ export class ClientCertificates {
     if (identity.kind === 'none' || identity.kind === 'refused') return identity;
     if ((this.#connections.find(socket)?.sequence ?? 0) < this.#trustedSequenceMin)
       return { kind: 'refused', reason: 'its CA has changed' };
-    if (this.#options.wallMs() >= identity.notAfterMs)
-      return { kind: 'refused', reason: 'expired' };
     const user = identity.kind === 'user' ? identity.name : undefined;
+    if (this.#options.wallMs() >= identity.notAfterMs) {
+      const claim = { serial: identity.serial, name: user ?? '' };
+      return { kind: 'refused', reason: 'expired', claim };
+    }
     if (this.#options.denied?.(identity, user) === true)
       return { kind: 'refused', reason: 'denied' };
     return identity;
@@ -81,7 +102,10 @@ export class ClientCertificates {
   sweep(all: boolean): void {
     if (all) this.#trustedSequenceMin = this.#connections.acceptedTotal;
     for (const socket of this.#socketsWithCertificate) {
-      if (this.identityOf(socket).kind === 'refused') socket.destroy();
+      const identity = this.identityOf(socket);
+      if (identity.kind === 'refused') socket.destroy();
+      // An open connection counts as a use, which spares each request this step.
+      else if (identity.kind !== 'none') this.#expiring.noteUse(identity, this.#options.wallMs());
     }
   }
 

@@ -16,7 +16,7 @@ export const expiriesSchema = fields({
   certificates: Type.Array(
     fields({ name: text, notBeforeMs: dateMs, notAfterMs: dateMs, isBuiltIn: flag }),
   ),
-  /** A message for each token that is in use and expires soon. */
+  /** A message for each token or client certificate that is in use and expires soon. */
   tokens: texts,
   /** A message for each issuer whose keys cannot be fetched. */
   issuers: texts,

@@ -44,12 +44,20 @@ const identityOf = (name: string, authority = testAuthority): Identity => {
   return { cert: certificate, key };
 };
 
+const oldAuthority = createAuthority({
+  cluster: testCluster,
+  kind: 'client',
+  generation: 2,
+  now: new Date(Date.now() - 100 * 86_400_000),
+});
+
 const setUp = (
   context: TestContext,
   wallMs = () => Date.now(),
   denied: ClientCertificateOptions['denied'] = () => false,
 ): Promise<TestApiServer> => {
-  const { cert, key, ca } = testCertificate();
+  const { cert, key } = testCertificate();
+  const ca = [testCertificate().ca, oldAuthority.certificate];
   return openTestApiServer(context, {
     apiServer: {
       tls: { cert, key, ca, minVersion: 'TLSv1.3', requestCert: true, rejectUnauthorized: false },
@@ -139,6 +147,71 @@ test('REV-01 a certificate that expires on an open connection stops authenticati
   assert.equal((await send('GET', '/whoami', { identity })).status, 200);
   wallMs += 10 * 365 * 86_400_000;
   assert.equal((await send('GET', '/whoami', { identity })).status, 401);
+});
+
+const dayMs = 86_400_000;
+
+const agedIdentityOf = (name: string, days: number) => {
+  const now = new Date(Date.now() - days * dayMs);
+  const { certificate: cert, key } = issueUser({
+    authority: oldAuthority,
+    cluster: testCluster,
+    name: userNameFrom(name),
+    now,
+    validDays: 30,
+  });
+  return { cert, key, serial: certificateIdOf(new X509Certificate(cert)).serial };
+};
+
+test('the refusal of an expired certificate says so, and the audit log names it', async (context) => {
+  const { send, audited, denials, apiServer } = await setUp(context);
+  const names = ['only-query', 'stranger'];
+  const identities = names.map((name) => agedIdentityOf(name, 31));
+  for (const identity of identities) {
+    const { status, text } = await send('GET', '/whoami', { identity });
+    assert.equal(status, 401);
+    assert.match(text, /certificate.* has expired/);
+  }
+  assert.deepEqual(
+    audited.map(({ event, user, token, detail }) => [event, user, token, detail]),
+    [
+      ['denied', 'only-query', identities[0]?.serial, 'client certificate: expired'],
+      ['denied', undefined, identities[1]?.serial, 'client certificate: expired'],
+    ],
+  );
+  assert.equal(denials[0]?.reason, 'client certificate: expired');
+  // Nothing has shown that they are genuine.
+  assert.deepEqual(apiServer.expiringCertificates(), []);
+});
+
+test('a certificate is reported while it is used near or after its end', async (context) => {
+  let [wallMs, isDenied] = [Date.now(), false];
+  const { send, apiServer } = await setUp(
+    context,
+    () => wallMs,
+    () => isDenied,
+  );
+  const reports = () => apiServer.expiringCertificates().join('; ');
+  await send('GET', '/whoami', { identity: agedIdentityOf('admin', 23) });
+  assert.equal(reports(), '');
+  const identity = agedIdentityOf('only-query', 29);
+  await send('GET', '/whoami', { identity });
+  assert.match(
+    reports(),
+    RegExp(`^client certificate ${identity.serial} of only-query .* expires`),
+  );
+  // The first certificate reaches its last fifth on an open connection.
+  wallMs += 1.5 * dayMs;
+  assert.doesNotMatch(reports(), /of admin/);
+  apiServer.sweepCertificates();
+  assert.match(reports(), /of admin is in use and expires/);
+  wallMs += 1.5 * dayMs;
+  assert.match(reports(), /of only-query is in use and expired/);
+  isDenied = true;
+  assert.equal(reports(), '');
+  isDenied = false;
+  wallMs += dayMs;
+  assert.equal(reports(), '');
 });
 
 test('certificates are ignored unless enabled', async (context) => {

@@ -5,8 +5,10 @@ import type { FastifyRequest } from 'fastify';
 import type { ErrorCode } from '#base/errors.ts';
 import { invariant } from '#base/invariant.ts';
 import { type Awaitable, andThen } from '#base/io/awaitable.ts';
+import type { RefusedIdentity } from '#http/client-certificates.ts';
 import { type ErrorResponse, errorResponse } from '#http/error-response.ts';
 import { type Caller, checkAccess } from '#http/service/caller.ts';
+import type { AuditEvent } from '#security/audit/audit-event.ts';
 import type { Auth } from '#security/auth/auth.ts';
 import { parseBearerToken } from '#security/auth/credentials.ts';
 import { type Login, loginOf, type Principal } from '#security/auth/principal.ts';
@@ -84,6 +86,11 @@ const unauthenticated = errorResponse(
   'Valid credentials are needed (HTTP Basic, a token or a client certificate)',
 );
 
+const expiredCertificate = errorResponse(
+  'unauthenticated',
+  'The client certificate, or that of its CA, has expired; renew it',
+);
+
 const otherUser = errorResponse(
   'permission_denied',
   'A WebSocket cannot change its user; open another one',
@@ -114,7 +121,7 @@ export class Authenticator {
     // An invalid certificate is never treated as absent, whatever else the request carries.
     if (certificate?.kind === 'refused') {
       state.connection.isRefused = true;
-      throw this.#deny(request, '', unauthenticated);
+      throw this.#denyCertificate(request, certificate);
     }
     // A browser presents its certificate unasked, and names an origin for every WebSocket.
     const mayBeBrowser = request.ws && headers.origin !== undefined;
@@ -156,7 +163,8 @@ export class Authenticator {
     if (decision.kind === 'authenticated') return decision.login;
     if (decision.kind === 'rejected') {
       const token = parseBearerToken(header)?.id;
-      throw this.#deny(request, decision.user, unauthenticated, decision.reason, token);
+      const details = token === undefined ? {} : { token };
+      throw this.#deny(request, decision.user, unauthenticated, decision.reason, details);
     }
     const response = errorResponse(
       'too_many_attempts',
@@ -189,15 +197,23 @@ export class Authenticator {
     throw this.#deny(request, '', unauthenticated);
   }
 
+  #denyCertificate(request: FastifyRequest, { reason, claim }: RefusedIdentity): HttpError {
+    const detail = `client certificate: ${reason}`;
+    if (claim === undefined) return this.#deny(request, '', unauthenticated, detail, { detail });
+    const { address } = request.state.connection;
+    // As for a wrong password, only the name of an existing user is logged.
+    const user = this.#options.auth.currentPrincipal(claim.name, '', address)?.name ?? '';
+    return this.#deny(request, user, expiredCertificate, detail, { token: claim.serial, detail });
+  }
+
   #deny(
     request: FastifyRequest,
     user: string,
     response: ErrorResponse,
     reason?: string,
-    rejectedToken?: string,
+    details: Pick<AuditEvent, 'token' | 'detail'> = {},
   ): HttpError {
     const { onDenied, alwaysUnauthorized } = this.#options;
-    const details = rejectedToken === undefined ? {} : { token: rejectedToken };
     request.server.services.audit.recordDenial(request, response.code, user, details);
     onDenied({
       requestId: request.id,

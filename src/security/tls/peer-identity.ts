@@ -29,7 +29,11 @@ import {
   verifiedChain,
 } from './presented-certificates.ts';
 import { type introductionAlpn, joinAlpn, peerAlpn } from './tls-options.ts';
-import { unverifiedKeyPinOf } from './unverified-certificate.ts';
+import {
+  type CertificateClaim,
+  unverifiedClaimOf,
+  unverifiedKeyPinOf,
+} from './unverified-certificate.ts';
 
 export interface HandshakeDetails {
   /** The chain leads to our peer CA and is within its dates. */
@@ -167,12 +171,20 @@ interface UnnamedCertificate extends IssuedCertificate {
   readonly notAfterMs: number;
 }
 
+/** It or one of its CAs has expired. OpenSSL reports only one fault, so it may also be forged. */
+interface ExpiredCertificate {
+  readonly kind: 'refused';
+  readonly reason: 'expired';
+  readonly claim: CertificateClaim;
+}
+
 /** What the certificate of an API client proves. With `none`, the client presented none. */
 export type ClientCertificate =
   | CertificateUser
   | UnnamedCertificate
   | { readonly kind: 'none' }
-  | Refused;
+  | Refused
+  | ExpiredCertificate;
 
 /**
  * Deliberately looser than a valid URI. A malformed claim to a Stockade identity must be refused,
@@ -236,12 +248,12 @@ export const userIdentityOf = (
   return { kind: 'user', name: identity.name, ...validityOf(certificate) };
 };
 
-const hasUnverifiedCertificate = (socket: TLSSocket): boolean => {
-  if (socket.authorized) return false;
+const unverifiedBytesOf = (socket: TLSSocket): Buffer | undefined => {
+  if (socket.authorized) return undefined;
   // A server that asks for no certificate has verified nothing, and need not encode the session.
   const wasRequested = socket.authorizationError !== null;
   // A missing certificate also sets `authorizationError`, so only the bytes tell the two apart.
-  return wasRequested && clientCertificateBytes(socket) !== undefined;
+  return wasRequested ? clientCertificateBytes(socket) : undefined;
 };
 
 /** Identifies the user on an API socket. The result is constant for the connection. */
@@ -250,7 +262,12 @@ export const identifyUser = (
   cluster: ClusterId,
   field?: UserField,
 ): ClientCertificate => {
-  if (hasUnverifiedCertificate(socket)) return refusedFor('not_authorized');
+  const unverified = unverifiedBytesOf(socket);
+  if (unverified !== undefined) {
+    return String(socket.authorizationError) === 'CERT_HAS_EXPIRED'
+      ? { kind: 'refused', reason: 'expired', claim: unverifiedClaimOf(unverified) }
+      : refusedFor('not_authorized');
+  }
   const handshake = { sessionReused: socket.isSessionReused() };
   return userIdentityOf(verifiedCertificate(socket), handshake, cluster, field);
 };

@@ -1,16 +1,50 @@
-// What joining takes from a certificate that no CA has vouched for: a digest of the bytes of its
-// key. Nothing here throws, or hands an attacker's bytes to a native parser of certificates.
+// What is taken from a certificate that no CA has vouched for: a digest of its key for joining, and
+// its names for the log. Nothing here throws, or hands an attacker's bytes to a native parser.
 import { hash, verify } from 'node:crypto';
+import { identityFromUri } from '#base/identity/certificate-uri.ts';
+import { canonicalSerial } from './deny-list.ts';
 import { childElementsOf, type DerElement, explicitTag, firstElementIn } from './der-elements.ts';
 
 const bitStringTag = 0x03;
 const sequenceTag = 0x30;
 
-/** subjectPublicKeyInfo, which follows five fields and an optional version (RFC 5280, 4.1). */
-const publicKeyIn = (toBeSigned: DerElement | undefined): Buffer | undefined => {
+/** The fields after the optional version (RFC 5280, 4.1). */
+const fieldsOf = (toBeSigned: DerElement | undefined) => {
   const fields = childElementsOf(toBeSigned);
   const hasVersion = fields[0]?.tag === explicitTag(0);
-  return fields[hasVersion ? 6 : 5]?.encoding;
+  const [serial, _algorithm, _issuer, _validity, subject, key] = fields.slice(hasVersion ? 1 : 0);
+  return { serial, subject, key };
+};
+
+const publicKeyIn = (toBeSigned: DerElement | undefined): Buffer | undefined =>
+  fieldsOf(toBeSigned).key?.encoding;
+
+/** What a certificate says of itself. Each may be empty. */
+export interface CertificateClaim {
+  readonly serial: string;
+  /** The name in its Stockade URI, or else its common name. */
+  readonly name: string;
+}
+
+/** The OID 2.5.4.3. */
+const commonNameType = Buffer.of(0x55, 4, 3);
+const serialBytesMax = 21;
+/** A URI among the alternative names: its tag and its length. */
+const uriStart = /\x86.spiffe:/s;
+
+/** For a certificate in DER. */
+export const unverifiedClaimOf = (der: Buffer): CertificateClaim => {
+  const { serial, subject } = fieldsOf(childElementsOf(firstElementIn(der))[0]);
+  const uriAt = der.toString('latin1').search(uriStart);
+  const uri = uriAt < 0 ? undefined : firstElementIn(der.subarray(uriAt))?.content;
+  const commonName = childElementsOf(subject)
+    .flatMap(childElementsOf)
+    .map(childElementsOf)
+    .find(([type]) => type?.content.equals(commonNameType))?.[1]?.content;
+  return {
+    serial: canonicalSerial(serial?.content.toString('hex', 0, serialBytesMax) ?? ''),
+    name: identityFromUri(String(uri))?.name ?? String(commonName ?? ''),
+  };
 };
 
 /** Like `keyPinOf`, for a certificate in DER. Undefined if it is malformed. */

@@ -170,7 +170,8 @@ const openApiServer = async (
     onDenied: (denial) => denials.warn(denial.code, denial, 'denied'),
     // Scanners and health checks fail handshakes all day, so ordinary failures are not logged.
     onHandshakeFailed: (address, reason, code) => {
-      if (code !== undefined) denials.warn(code, { address, reason }, 'a client was refused');
+      if (code !== undefined || reason === 'CERT_HAS_EXPIRED')
+        denials.warn(code ?? reason, { address, reason }, 'a client was refused');
     },
     onFault: (requestId, error) => log.error({ requestId, err: error }, 'internal error'),
   });
@@ -221,7 +222,7 @@ const openApiServer = async (
     ],
     expiries: () => ({
       certificates: certificateExpiries(),
-      tokens: auth.expiringTokens(),
+      tokens: [...auth.expiringTokens(), ...apiServer.expiringCertificates()],
       issuers: auth.unreachableIssuers(),
       ...(watch.refusal !== undefined && { refusal: watch.refusal }),
     }),

@@ -15,7 +15,7 @@ import type { NodeEffects } from '#base/io/effects.ts';
 import type { FileReader } from '#base/io/file-system.ts';
 import type { NodeConfig } from '#config/config.ts';
 import type { DirectoryIdentity } from '#config/data-directory/identity-file.ts';
-import type { ArchiveOrigin } from '#protocol/member.ts';
+import type { ArchiveOrigin, DeniedRecord } from '#protocol/member.ts';
 import type { Raft } from '#raft/raft.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
 import { startArchiveJob } from './archive/archive-process.ts';
@@ -35,6 +35,8 @@ export interface BackupsOptions
   readonly identity: Pick<DirectoryIdentity, 'cluster' | 'name'>;
   /** From the latest cluster record. */
   readonly origin: () => ArchiveOrigin | undefined;
+  /** From the committed one. */
+  readonly denied: () => readonly DeniedRecord[];
   /** Whether this node is a voter, and not the leader. */
   readonly isFollower: () => boolean;
   readonly feed: Pick<ApplyFeed, 'on' | 'settledIndex' | 'clusterClock'>;
@@ -53,6 +55,7 @@ export const openBackups = ({
   config,
   identity,
   origin,
+  denied,
   storeFile,
   effects,
   ...node
@@ -85,7 +88,8 @@ export const openBackups = ({
     intervalMs: interval,
     intervalMaxMs,
   };
-  const watch = new StoreWatch({ ...context, archiver, keepForMs: keepFor });
+  const denyList = () => ({ index: node.raft.commitIndex, denied: denied() });
+  const watch = new StoreWatch({ ...context, archiver, keepForMs: keepFor, denyList });
   const scheduled = new ScheduledBackups({ ...context, task, archiver, watch });
   const { drillInterval: intervalMs } = config.backup.auto;
   const drills =

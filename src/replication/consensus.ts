@@ -78,7 +78,8 @@ export interface Consensus {
 }
 
 /** What the first entry of a new cluster says about it. */
-export type InitialRecord = Pick<ClusterRecord, 'members' | 'origin'>;
+export type InitialRecord = Pick<ClusterRecord, 'members' | 'origin'> &
+  Partial<Pick<ClusterRecord, 'denied'>>;
 
 export interface ConsensusOptions {
   readonly config: NodeConfig;

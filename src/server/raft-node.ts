@@ -280,6 +280,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     storeFile,
     identity,
     origin: () => members.latest.record.origin,
+    denied: () => members.committed.denied,
     neutralizedIndex: lastNeutralizedIndex(directory, files),
     mayRun: (): boolean => state.isTrustedLeader && !state.isCatchingUp,
     isFollower: () => !leadership.isLeader && raft.membership.voters.includes(nodeId(self)),
@@ -297,6 +298,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     effects,
     log,
   });
+  members.on('commit', () => backups?.watch.noteRecord());
   const distrustBackups = (): void => backups?.scheduled.distrust(checker.witnesses.diverged);
   checker.witnesses.on('diverged', distrustBackups);
   distrustBackups();

@@ -67,6 +67,7 @@ export const startLeader = async (t: TestContext, settings: Readonly<Record<stri
     storeFile: systemEffects.files,
     identity: { cluster: clusterIdFrom(cluster), name: nodeNameFrom('n1') },
     origin: () => undefined,
+    denied: () => [],
     neutralizedIndex: 0,
     mayRun: () => true,
     isFollower: () => false,

@@ -2,6 +2,7 @@
 
 import { Claim } from '#backup/forks/claim.ts';
 import { type KnownEnd, surveyOf } from '#backup/forks/survey.ts';
+import { DenialWriter } from '#backup/lineage/denials.ts';
 import type { BackupStore, StoreSettings } from '#backup/store/backup-store.ts';
 import { readCatalog } from '#backup/store/catalog.ts';
 import { type Marker, writeMarker } from '#backup/store/markers.ts';
@@ -17,6 +18,7 @@ interface OpenArchive {
   readonly cluster: string;
   readonly writer: SegmentWriter;
   readonly claim: Claim;
+  readonly denials: DenialWriter;
 }
 
 interface AppendRequest {
@@ -41,7 +43,8 @@ export const createArchiveService = (
     open: async ({ settings, cluster }: { settings: StoreSettings; cluster: string }) => {
       const store = await openStore(settings);
       const writer = new SegmentWriter(store, settings.recipients, clock);
-      archive = { store, cluster, writer, claim: new Claim(store, cluster, random) };
+      const denials = new DenialWriter(store, settings.recipients);
+      archive = { store, cluster, writer, denials, claim: new Claim(store, cluster, random) };
     },
 
     takeClaim: () => opened().claim.take(),
@@ -59,12 +62,15 @@ export const createArchiveService = (
     },
 
     /** `removeError` says why merged segments cannot be deleted, or is empty. */
-    inspect: ({ last, expected }: { last: Segment; expected: Expectation }) => {
-      const { store, writer } = opened();
-      return writer.sweep(async (removeError) => ({
+    inspect: async ({ last, expected }: { last: Segment; expected: Expectation }) => {
+      const { store, writer, denials } = opened();
+      const inspection = await writer.sweep(async (removeError) => ({
         ...(await inspectStore(store, last, expected)),
         removeError,
       }));
+      const { denyList } = expected;
+      if (denyList !== undefined) await denials.update(inspection.survey.markers, last, denyList);
+      return inspection;
     },
   };
 };

@@ -47,6 +47,7 @@ const objectsAfter = (catalog: Catalog, id: TimelineId, keptIndex: number): read
   const segments = segmentsOf(catalog, id).filter(({ lastIndex }) => lastIndex > keptIndex);
   const isObsolete = (marker: Marker): boolean =>
     (marker.kind === 'fork' && [marker.earlier, marker.later].includes(timeline)) ||
+    (marker.kind === 'denials' && marker.timeline === timeline && keptIndex === 0) ||
     (marker.kind === 'branch' && marker.timeline === timeline && keptIndex === 0);
   return [
     ...backups.flatMap(({ name }) => [manifestNameOf(name), name]),

@@ -4,6 +4,7 @@
 import { basename } from 'node:path';
 import { unpackBackup } from '#backup/fetch-backup.ts';
 import { requireCompleteFile } from '#backup/incomplete-database.ts';
+import { readDenials } from '#backup/lineage/denials.ts';
 import { announceCluster, findPredecessor } from '#backup/lineage/predecessor.ts';
 import { tryStore } from '#backup/sharing/try-store.ts';
 import { confinedSqlite, type SqliteJob } from '#backup/sqlite/sqlite-job.ts';
@@ -218,6 +219,10 @@ const service = {
 
   /** For a node that creates a cluster from a backup. */
   fetch: cancellable(prepareFile),
+  readDenials: ({ store, cluster }: { store: StoreSettings; cluster: string }) =>
+    withPatientStore(store, patience, (open) =>
+      readDenials(open, cluster, readIdentities(store.identityFile, files)),
+    ),
 
   /** For commands. */
   restore: cancellable(restore),

@@ -28,6 +28,12 @@ export type Marker = { readonly cluster: string } & (
       readonly index: number;
     }
   | {
+      /** Its content is the deny list at the entry `index`. */
+      readonly kind: 'denials';
+      readonly timeline: number;
+      readonly index: number;
+    }
+  | {
       /** The retention that the cluster applies. A period of 0 stands for `off`. */
       readonly kind: 'retention';
       readonly periodMs: number;
@@ -46,6 +52,8 @@ export const markerNameOf = (marker: Marker): string => {
       return `${stem}-${marker.timeline}-${marker.parent}-${marker.index}`;
     case 'unarchived':
       return `${stem}-${marker.index}`;
+    case 'denials':
+      return `${stem}-${marker.timeline}-${marker.index}`;
     case 'retention':
       return `${stem}-${marker.periodMs}-${marker.count}`;
     default:
@@ -65,6 +73,7 @@ export const markerFrom = (name: string): Marker | undefined => {
     { kind: 'fork', cluster, earlier: first, later: second },
     { kind: 'branch', cluster, timeline: first, parent: second, index: third },
     { kind: 'unarchived', cluster, index: first },
+    { kind: 'denials', cluster, timeline: first, index: second },
     { kind: 'retention', cluster, periodMs: first, count: second },
   ];
   return candidates.find((marker) => markerNameOf(marker) === name);

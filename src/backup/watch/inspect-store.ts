@@ -2,6 +2,7 @@
 
 import { forkedTimelines } from '#backup/forks/histories.ts';
 import { type Survey, surveyOf } from '#backup/forks/survey.ts';
+import type { DenyList } from '#backup/lineage/denials.ts';
 import { type ArchiveIdentity, type LineageState, updateRecords } from '#backup/lineage/records.ts';
 import type { BackupStore } from '#backup/store/backup-store.ts';
 import {
@@ -31,6 +32,8 @@ export interface Expectation extends Pick<ArchiveIdentity, 'record'> {
   readonly damage: readonly Damage[];
   /** Retention may delete what precedes a backup older than this, in ms since the Unix epoch. */
   readonly keptFromMs: number;
+  /** The archive's process stores it after the inspection, if the store lacks it. */
+  readonly denyList?: DenyList | undefined;
 }
 
 export interface Inspection extends LineageState {

@@ -1,9 +1,12 @@
 // Has the leader's store inspected once a minute. It raises the alarms, tells the archiver which
-// ranges were seen, and asks for a new backup if the newest state is at risk.
+// ranges were seen, and asks for a new backup if the newest state is at risk. An inspection also
+// brings the store's copy of the deny list up to date.
 import { EventEmitter } from 'node:events';
+import { isDeepStrictEqual } from 'node:util';
 import type { Archiver, SessionInspection } from '#backup/archive/archiver.ts';
 import type { BackupContext } from '#backup/backup-context.ts';
 import { discardHint } from '#backup/forks/histories.ts';
+import type { DenyList } from '#backup/lineage/denials.ts';
 import type { Damage } from '#backup/store/damage.ts';
 import type { Backup } from '#backup/store/object-names.ts';
 import type { Sample } from '#base/telemetry/exposition.ts';
@@ -21,6 +24,7 @@ const inspectionMsMax = 120_000;
 export interface StoreWatchOptions extends BackupContext {
   readonly archiver: Archiver;
   readonly keepForMs: StoreWatch['keepForMs'];
+  readonly denyList?: () => DenyList;
 }
 
 /**
@@ -39,6 +43,8 @@ export class StoreWatch extends EventEmitter<{ repair: [newest: string]; resolve
   /** What a drill or retention has found since the last inspection. */
   #corrupt: readonly Damage[] | undefined;
   #isForked = false;
+  /** That of the last inspection. */
+  #denyList: DenyList | undefined;
 
   constructor(options: StoreWatchOptions) {
     super();
@@ -78,6 +84,12 @@ export class StoreWatch extends EventEmitter<{ repair: [newest: string]; resolve
     this.#task.runNow();
   }
 
+  /** Call it when a cluster record has been committed. */
+  noteRecord(): void {
+    const { denied } = this.#options.denyList?.() ?? {};
+    if (!isDeepStrictEqual(denied, this.#denyList?.denied)) this.#task.runBy(0);
+  }
+
   /** The objects that are known to be corrupt. */
   get corrupt(): readonly Damage[] {
     return this.#knownDamage().filter(({ kind }) => kind === 'corrupt');
@@ -102,7 +114,10 @@ export class StoreWatch extends EventEmitter<{ repair: [newest: string]; resolve
     const keptFromMs = keepForMs === undefined ? 0 : clock.wallMs() - keepForMs;
     const damage = this.#knownDamage();
     const { record } = this.#options.identity();
-    const result = await archiver.inspect({ backups: this.#backups, damage, keptFromMs, record });
+    const denyList = this.#options.denyList?.();
+    this.#denyList = denyList;
+    const expected = { backups: this.#backups, damage, keptFromMs, record, denyList };
+    const result = await archiver.inspect(expected);
     if (result === undefined) return retryMs;
     if (this.#corrupt === corrupt) this.#corrupt = undefined;
     this.#report(result);

@@ -15,6 +15,7 @@ import { startFetchJob } from '#backup/restore/fetch-process.ts';
 import { describeOtherEngines } from '#backup/restore/other-engines.ts';
 import { ProgressReporter } from '#backup/restore/progress-reporter.ts';
 import type { StoreSettings } from '#backup/store/backup-store.ts';
+import { backupFrom } from '#backup/store/object-names.ts';
 import { readStoreSettings } from '#backup/store/open-store.ts';
 import { CodedError, toCodedError } from '#base/errors.ts';
 import type { NodeEffects } from '#base/io/effects.ts';
@@ -27,12 +28,14 @@ import { describeRebuiltIndexes } from '#db/sqlite/damage.ts';
 import { buildGeneration, snapshotGeneration } from '#db/storage/generations.ts';
 import type { OpenWriter } from '#db/workers/writer/writer-main.ts';
 import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
-import type { ArchiveOrigin, MemberRecord } from '#protocol/member.ts';
+import type { ArchiveOrigin, DeniedRecord, MemberRecord } from '#protocol/member.ts';
 import { commitFirstSnapshot, hasEmptyLog } from '#replication/consensus.ts';
 import { backupStoreOf, startsFromBackup } from './rebuild.ts';
 
 const progressIntervalMs = 5000;
 const clusterIdBytes = 4;
+const missingDenials =
+  'the backup comes without a deny list: if this cluster trusts a CA of the old one, repeat its denials with stockade deny';
 
 export interface CreationOptions {
   readonly config: NodeConfig;
@@ -51,6 +54,13 @@ interface Beginning {
   readonly origin?: ArchiveOrigin;
   /** Set if the generation of the first snapshot has been stored. */
   readonly backup?: RestoreFileInfo | undefined;
+  readonly denied?: readonly DeniedRecord[];
+}
+
+/** A stored generation, and the deny list that the cluster inherits with it. */
+interface Restored {
+  readonly backup: RestoreFileInfo;
+  readonly denied: readonly DeniedRecord[];
 }
 
 /**
@@ -96,20 +106,20 @@ const beginRestore = async (options: CreationOptions): Promise<Beginning> => {
   const { config, effects, log } = options;
   const { file = '', store, name, cluster, to, before, onFailure } = config.restore.auto;
   const target = { name, cluster, to, before: before || undefined };
-  let backup: RestoreFileInfo;
+  let restored: Restored;
   try {
     const origin: BackupOrigin =
       store === undefined
         ? { kind: 'file', path: file }
         : { kind: 'store', store: readStoreSettings(store, effects.files), target };
-    backup = await storeGeneration(options, origin);
+    restored = await storeGeneration(options, origin);
   } catch (error) {
     if (!(error instanceof CodedError) || onFailure === 'refuse') throw error;
     log.error({ err: error }, 'the backup could not be restored: starting with an empty database');
     return {};
   }
-  requireChosenForeignKeys(config, backup);
-  return { backup };
+  requireChosenForeignKeys(config, restored.backup);
+  return restored;
 };
 
 /** A file's application may or may not expect foreign keys, and the choice is final. */
@@ -132,17 +142,20 @@ const beginRebuild = async (options: CreationOptions): Promise<Beginning> => {
   const predecessor = await job.calls.findPredecessor({ store: store() });
   // The ID in the certificates may also be that of the predecessor, or of a copy.
   const cluster = Buffer.from(effects.random.bytes(clusterIdBytes)).toString('hex');
-  let backup: RestoreFileInfo | undefined;
+  let restored: Restored | undefined;
   if (predecessor === undefined) log.info({ cluster }, 'the store is empty: starting without data');
   else {
     log.info({ cluster, predecessor }, 'rebuilding the cluster from its store');
     const { index, ...history } = predecessor;
     const target = { ...history, before: index + 1 };
     const origin: BackupOrigin = { kind: 'store', store: store(), target };
-    backup = await storeGeneration(options, origin).catch(refuseRebuild);
+    restored = await storeGeneration(options, origin).catch(refuseRebuild);
   }
   await job.calls.announce({ store: store(), cluster });
-  return { backup, origin: { cluster, isStarting: true, ...(predecessor && { predecessor }) } };
+  return {
+    ...restored,
+    origin: { cluster, isStarting: true, ...(predecessor && { predecessor }) },
+  };
 };
 
 const refuseRebuild = (thrown: unknown): never => {
@@ -156,7 +169,7 @@ const refuseRebuild = (thrown: unknown): never => {
 const storeGeneration = async (
   { config, identity, effects: { files }, log }: CreationOptions,
   origin: BackupOrigin,
-): Promise<RestoreFileInfo> => {
+): Promise<Restored> => {
   const directory = config.node.data;
   using progress = new ProgressReporter(progressIntervalMs, (line) =>
     log.info(`restoring: ${line}`),
@@ -172,6 +185,13 @@ const storeGeneration = async (
   log.info({ name }, 'fetched and verified the backup to restore');
   if (otherEngines.length > 0) log.warn(describeOtherEngines(otherEngines));
   if (rebuiltTables.length > 0) log.warn(describeRebuiltIndexes(rebuiltTables));
+  const cluster = backupFrom(name)?.cluster ?? '';
+  const denied =
+    origin.kind === 'store'
+      ? await job.calls.readDenials({ store: origin.store, cluster })
+      : undefined;
+  if (denied === undefined) log.warn(missingDenials);
+  else log.info({ denied: denied.length }, 'the deny list was taken from the store');
   buildGeneration(directory, snapshotGeneration(1, 1), files, (to) => files.rename(path, to));
-  return backup;
+  return { backup, denied: denied ?? [] };
 };

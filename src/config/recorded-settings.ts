@@ -30,7 +30,8 @@ export const followSettings = (
     if (known !== undefined) return known;
     const recorded = decodeSettings(record().settings);
     if (recorded === undefined) return provisional;
-    known = { ...recorded, replicaWrites: chosen.replicaWrites ?? recorded.replicaWrites };
+    // The writer has made sure that a `db.foreignKeys` is the recorded one. It counts as asking.
+    known = settingsOfNewCluster(chosen, recorded);
     return known;
   };
 };

@@ -25,6 +25,8 @@ const allowed = fields({
   views: Type.Optional(texts),
   /** Why the grant of a view in `reads` does not apply, and what to do. */
   viewProblem: Type.Optional(text),
+  /** Why it is refused unless someone has asked for foreign keys. See cascading-replace.ts. */
+  cascadingReplace: Type.Optional(text),
   /** It only removes data, so it is accepted when the disk is nearly full. */
   frees: flag,
   /** A write that selects rows by LIMIT without an order that determines which. */

@@ -150,6 +150,8 @@ export interface ForwardRequest extends Sql, SqlOverrides {
   readonly mark?: string | undefined;
   /** Only for the kind `transaction-run`. See bulk-step.ts. */
   readonly isBulk?: boolean | undefined;
+  /** See `SqlRequest`. A leader that runs 1.7 ignores it. */
+  readonly guardsReplace?: boolean | undefined;
   /** See `WriteRequest`. A leader that runs 1.6 ignores both. */
   readonly startWithinMs?: number | undefined;
   readonly attempt?: BeginAttempt | undefined;

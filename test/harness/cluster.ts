@@ -1,7 +1,7 @@
 // A cluster of real nodes: requests to them, who leads, and their end. Either `stockade up` runs
 // the nodes, or the test starts each with `node`. join.ts and bootstrap.ts form other clusters.
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { dirname, join } from 'node:path';
 import { formatClusterFile, upLayout } from '#cli/up/layout.ts';
@@ -196,6 +196,21 @@ export class Cluster {
     const command = new RunningCommand(args, options);
     this.#commands.push(command);
     return command;
+  }
+
+  /** The options with which a command logs in at a node as the administrator. */
+  loginOptions(nodeIndex: number): readonly string[] {
+    const first = this.node(0);
+    const shared = join(this.directory, 'admin.password');
+    const password = existsSync(shared) ? shared : first.pathOf('admin.password');
+    const login = ['--user', 'admin', '--password-file', password];
+    return [
+      '--server',
+      this.node(nodeIndex).url,
+      '--ca',
+      first.pathOf('certs/client-ca.crt'),
+      ...login,
+    ];
   }
 
   /** Sends one request, by default as the administrator. */

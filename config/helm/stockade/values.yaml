@@ -31,7 +31,7 @@ storage:
   # Prefer ReadWriteOncePod if the driver supports it.
   accessMode: ReadWriteOnce
 
-# Settings of all nodes, as in node.yaml. For example: { db: { foreignKeys: true } }
+# Settings of all nodes, as in node.yaml. For example: { db: { maxRows: 100000 } }
 # They go into a ConfigMap. Set one that holds a secret with extraEnv, from a Secret.
 settings: {}
 

@@ -37,7 +37,7 @@ export const initCommand = withAdmissionOptions(new Command('init'))
     ),
   )
   .option('--admit <NAMES>', 'start the node and admit these nodes (comma-separated)', splitList)
-  .option('--foreign-keys', 'ask for foreign keys, which are on anyway: REPLACE may then cascade')
+  .option('--foreign-keys', 'let a REPLACE cascade too; foreign keys are on by default')
   .option('--no-foreign-keys', 'leave foreign keys off in the shell and on /db, for good')
   .addOption(httpPortOption)
   .addOption(peerPortOption)

@@ -43,7 +43,7 @@ export const defineUpCommand = () =>
       parseListenAddress,
     )
     .addOption(hostsOption('further names and addresses that clients use, separated by commas'))
-    .option('--foreign-keys', 'ask for foreign keys, which are on anyway: REPLACE may then cascade')
+    .option('--foreign-keys', 'let a REPLACE cascade too; foreign keys are on by default')
     .option('--no-foreign-keys', 'leave foreign keys off in the shell and on /db, for good')
     .option(
       '--memory-bytes <BYTES>',

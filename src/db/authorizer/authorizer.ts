@@ -23,6 +23,7 @@ import { hasUnorderedLimit } from '#db/sql/unordered-limit.ts';
 import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
 import type { Allowed, AuthorizationResult, AuthorizeRequest } from '#protocol/authorization.ts';
+import { describeCascadingReplace, mentionsReplace } from './cascading-replace.ts';
 import { describedByAll, withDescribedTables } from './described-tables.ts';
 import { withSingleQuotes } from './double-quoted.ts';
 import { refuseModule } from './extension-rules.ts';
@@ -275,12 +276,15 @@ export class Authorizer {
     }
     const isRead = parsed.access === 'read';
     const analyses = [analysis];
+    let cascadingReplace: string | undefined;
     if (!isRead && this.#state.settings['foreign_keys'] === true) {
       // Triggers that foreign key actions fire must be deterministic too.
       schemaDb.configure(this.#state.settings);
       const enforced = analyzeStatement(schemaDb, parsed);
       if (enforced.prepared.kind === 'error') return errorResult(enforced.prepared.message);
       if (enforced.prepared.kind === 'refused') return refusedResult(enforced.prepared.refusal);
+      if (isWrite && !this.#state.hasChosenKeys && mayReplace(parsed, enforced, schemaDb))
+        cascadingReplace = describeCascadingReplace(schemaDb, parsed);
       analyses.push(...this.#analyzeForeignKeyActions(analysis, enforced, schemaDb));
     }
     return {
@@ -296,6 +300,7 @@ export class Authorizer {
       parameters: parsed.parameters.length,
       reads: [...new Set(analyses.flatMap((one) => this.#readsOf(one)))],
       writes: [...new Set(analyses.flatMap(({ accessed }) => [...accessed.writes]))],
+      ...(cascadingReplace !== undefined && { cascadingReplace }),
       frees: !isRead && ['DELETE', 'DROP'].includes(parsed.verb) && !this.#addsData(analysis),
       unordered:
         !isRead && createdKind(parsed) !== 'VIEW' && hasUnorderedLimit(parsed, schemaDb.isUnique),
@@ -347,6 +352,16 @@ export const indexLiteralsOf = (schema: readonly SchemaObject[]): readonly strin
   return [...new Set(indexes.flatMap(({ sql }) => literalsOf(sql)))];
 };
 
+/** Spares most writes the search of their bytecode. */
+const mayReplace = (
+  { text }: ParsedStatement,
+  { accessed }: StatementAnalysis,
+  schemaDb: SchemaDb,
+): boolean =>
+  mentionsReplace(text) ||
+  [...accessed.writes].some((table) => mentionsReplace(schemaDb.textOfTable(table))) ||
+  [...accessed.indirectSources].flatMap(schemaDb.textsOf).some(mentionsReplace);
+
 const allowedDefaults: Allowed = {
   kind: 'allowed',
   access: 'read',
@@ -367,6 +382,7 @@ const combineResults = (results: readonly Allowed[]): Allowed => {
   const describes = describedByAll(results);
   const views = new Set(results.flatMap((result) => result.views ?? []));
   const [viewProblem] = results.flatMap((result) => result.viewProblem ?? []);
+  const [cascadingReplace] = results.flatMap((result) => result.cascadingReplace ?? []);
   return {
     kind: 'allowed',
     access: (['schema', 'write'] as const).find((access) => accesses.has(access)) ?? 'read',
@@ -377,6 +393,7 @@ const combineResults = (results: readonly Allowed[]): Allowed => {
     ...(describes && { describes }),
     ...(views.size > 0 && { views: [...views] }),
     ...(viewProblem !== undefined && { viewProblem }),
+    ...(cascadingReplace !== undefined && { cascadingReplace }),
     frees: results.every(({ frees, access }) => frees || access === 'read'),
     unordered: results.some(({ unordered }) => unordered),
     vacuum: results.some(({ vacuum }) => vacuum),

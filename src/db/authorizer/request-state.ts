@@ -31,6 +31,8 @@ export interface RequestState {
   readonly isHeld: boolean;
   /** A rollback does not restore these. */
   readonly settings: Settings;
+  /** A pragma has asked for foreign keys, or turned them off. */
+  readonly hasChosenKeys?: boolean;
 }
 
 export const initialState = (foreignKeys: boolean, isHeld: boolean): RequestState => ({
@@ -52,7 +54,8 @@ export const stateAfter = (state: RequestState, parsed: ParsedStatement): Reques
   if (pragma !== undefined) {
     if (pragma.treatment !== 'request') return state;
     const value = isPragmaOn(pragma.argument ?? '');
-    return { ...state, settings: { ...state.settings, [pragma.name]: value } };
+    const settings = { ...state.settings, [pragma.name]: value };
+    return { ...state, settings, ...(pragma.name === 'foreign_keys' && { hasChosenKeys: true }) };
   }
   if (isSchemaEdit(parsed)) return state;
   if (access === 'schema')

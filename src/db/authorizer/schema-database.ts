@@ -257,6 +257,12 @@ export class SchemaDb {
     return this.#queryColumn(parentsQuery).filter(this.isSystemTable);
   }
 
+  /** A table whose rows an action deletes or changes when a row of `parent` is deleted. */
+  childWithDeleteAction(parent: string): string | undefined {
+    this.#rows.reveal();
+    return this.#queryColumn(activeChildrenQuery, parent)[0];
+  }
+
   /** Root pages of the partial UNIQUE indexes whose WHERE clause computes a value. */
   computedIndexes(): ReadonlySet<number> {
     this.#rows.reveal();
@@ -505,6 +511,13 @@ const sqliteTables = `PRAGMA writable_schema = ON;
 const parentsQuery = `SELECT lower(f."table")
   FROM sqlite_schema AS t, temp.pragma_foreign_key_list(t.name) AS f
   WHERE t.type = 'table' AND t.rootpage > 0`;
+
+const activeChildrenQuery = `SELECT t.name
+  FROM (SELECT *, 'main' AS db FROM main.sqlite_schema
+    UNION ALL SELECT *, 'temp' FROM temp.sqlite_schema) AS t,
+    temp.pragma_foreign_key_list(t.name, t.db) AS f
+  WHERE t.type = 'table' AND t.rootpage > 0 AND t.sql LIKE '%references%'
+    AND f."table" = ? COLLATE NOCASE AND f.on_delete NOT IN ('NO ACTION', 'RESTRICT')`;
 
 const partialIndexesQuery = `SELECT i.rootpage AS root, i.sql,
     (SELECT sql FROM ${bothSchemas} WHERE type = 'table' AND name = i.tbl_name) AS tableSql

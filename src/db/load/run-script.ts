@@ -1,6 +1,7 @@
 // Runs SQL text on a private database file, in the load process. The text may do anything to that
 // file, because the result is validated like an uploaded one. It must not reach any other file.
 
+import { describeCascadingReplace, mentionsReplace } from '#db/authorizer/cascading-replace.ts';
 import { withSingleQuotes } from '#db/authorizer/double-quoted.ts';
 import { disableUnlistedRanks, refuseUnlistedNames } from '#db/authorizer/extension-rules.ts';
 import { SchemaDb } from '#db/authorizer/schema-database.ts';
@@ -20,6 +21,8 @@ export interface ScriptOptions {
   readonly isDump: boolean;
   /** Whether foreign keys are enforced until the text says otherwise. */
   readonly foreignKeys: boolean;
+  /** Nobody has asked for them, so a REPLACE may not run their actions. */
+  readonly guardsReplace?: boolean;
   /** False when a backup is restored: it may hold rows that are older than a CHECK. */
   readonly checkConstraints: boolean;
   /** The size to which the file may grow. */
@@ -70,7 +73,7 @@ export const runScript = (
     // Writes the header, which the dump of an empty database would not.
     engine.execute('BEGIN IMMEDIATE; COMMIT');
     functions.startEntry(options.timeMs, options.seed);
-    const runner = new ScriptRunner(engine);
+    const runner = new ScriptRunner(engine, options.guardsReplace === true);
     let count = 0;
     for (const statement of interpretScript(statements, options)) {
       line = statement.source.line;
@@ -102,12 +105,19 @@ class ScriptRunner {
    */
   readonly #pending = new Set<VirtualRow>();
   #schemaOnly: { readonly version: number; readonly database: SchemaDb } | undefined;
+  #guardsReplace: boolean;
+  /** A table or trigger may resolve conflicts by REPLACE. */
+  #mayAlwaysReplace: boolean;
+  #line = 1;
 
-  constructor(engine: Engine) {
+  constructor(engine: Engine, guardsReplace: boolean) {
     this.#engine = engine;
+    this.#guardsReplace = guardsReplace;
+    this.#mayAlwaysReplace = objectsOf(engine).some(({ sql }) => mentionsReplace(sql));
   }
 
   run({ source, action, texts }: InterpretedStatement): void {
+    this.#line = source.line;
     const refusal = refuseUnlistedNames(
       action.kind === 'schema-row' ? action.row.sql : source.text,
     );
@@ -151,6 +161,22 @@ class ScriptRunner {
     }
   }
 
+  #guardReplace(text: string): void {
+    if (!this.#mayAlwaysReplace && !mentionsReplace(text) && !/^PRAGMA/i.test(text)) return;
+    for (const parsed of parseUserText(text).statements) {
+      const { access, pragma } = parsed;
+      if (pragma?.name === 'foreign_keys' && pragma.argument !== undefined)
+        this.#guardsReplace = false;
+      if (access === 'schema') this.#mayAlwaysReplace ||= mentionsReplace(text);
+      if (access !== 'write') continue;
+      const schemaDb = this.#schemaOnlyDatabase();
+      schemaDb.configure({ ['foreign_keys']: true });
+      if (schemaDb.errorOf(parsed.text) !== undefined) continue;
+      const message = describeCascadingReplace(schemaDb, parsed);
+      if (message !== undefined) throw scriptError(this.#line, message, 'statement_refused');
+    }
+  }
+
   /** Most builds of SQLite accept double-quoted strings, so dumps contain them. Ours does not. */
   #execute(text: string): void {
     try {
@@ -179,6 +205,7 @@ class ScriptRunner {
    * memory until they are garbage collected.
    */
   #executeOne(text: string): void {
+    if (this.#guardsReplace) this.#guardReplace(text);
     if (text.includes(';') && /\b(?:attach|vacuum|pragma)\b/i.test(text)) {
       this.#engine.prepare(text).run(noBindings);
     } else this.#engine.execute(text);

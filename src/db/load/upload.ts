@@ -14,7 +14,7 @@ import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { formatWriteResult } from '#db/sqlite/results.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
-import { recordedSettings } from '#db/storage/cluster-settings.ts';
+import { type ClusterSettings, recordedSettings } from '#db/storage/cluster-settings.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { ensureEmptyDirectory, uploadsDirectory } from '#db/storage/generations.ts';
 import { PositionStore } from '#db/storage/position.ts';
@@ -176,7 +176,7 @@ export class Upload {
     }
     const path = this.#scratchPath;
     let baseIndex = 0;
-    let foreignKeys = false;
+    let settings: ClusterSettings | undefined;
     const bytesMax = files.space(this.#directory).freeBytes / copiesOnDisk;
     if (script.replace) files.create(path).close();
     else {
@@ -184,7 +184,7 @@ export class Upload {
         beforeCopy: (snapshot) => {
           const store = new PositionStore(snapshot);
           baseIndex = store.read().index;
-          foreignKeys = recordedSettings(store)?.foreignKeys === true;
+          settings = recordedSettings(store);
         },
       });
       dropInternalTables(path, true);
@@ -192,7 +192,8 @@ export class Upload {
     const seed = random.bytes(seedBytes);
     const options = {
       isDump: script.isDump,
-      foreignKeys,
+      foreignKeys: settings?.foreignKeys === true,
+      guardsReplace: settings?.areKeysUnasked === true,
       checkConstraints: !script.replace,
       bytesMax,
       timeMs,

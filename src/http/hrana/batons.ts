@@ -59,6 +59,9 @@ export interface Baton {
 /** libSQL enforces foreign keys by default, and ORMs rely on cascades. */
 export const initialPragmas: readonly string[] = ['foreign_keys'];
 
+/** Listed among a stream's pragmas once one has asked for the foreign keys that were on anyway. */
+export const keysAsked = 'keys_asked';
+
 const countersPattern = String.raw`:(-?\d{1,19}):(\d{1,19}):(\d{1,19})`;
 const pragmasPattern = ':([a-z_,]{0,200})';
 const keyPattern = '/(.+)';
@@ -116,6 +119,7 @@ const transactionFrom = (encoded: string): CarriedTransaction | undefined => {
 };
 
 /** The stream writes these names into PRAGMA statements, so a baton must not bring others. */
-const isStreamPragma = (name: string): boolean => pragmaRuleOf(name)?.withArgument === 'request';
+const isStreamPragma = (name: string): boolean =>
+  name === keysAsked || pragmaRuleOf(name)?.withArgument === 'request';
 
 const isKey = (text: string): boolean => text.length === uuidLength || holderOf(text) !== undefined;

@@ -83,6 +83,8 @@ export class DataClient {
   readonly charge: Charge;
   /** Set if the client may repeat this request. */
   attempt: Attempt | undefined;
+  /** Foreign keys are on, but not at the wish of the client or the operator. */
+  guardsReplace: boolean;
   readonly #request: FastifyRequest;
   readonly #caller: Caller;
   readonly #defaults: Defaults;
@@ -100,6 +102,8 @@ export class DataClient {
     charge = request.state.charge,
   ) {
     this.#defaults = defaults;
+    this.guardsReplace =
+      defaults === 'cluster' && request.server.services.backend.view.foreignKeys === 'unasked';
     this.#request = request;
     this.#caller = callerOf(request, requestId, charge);
     this.charge = charge;

@@ -62,10 +62,17 @@ const headers = Type.Object({
   'stockade-timeout-ms': wholeNumber("The time until the client's deadline."),
 });
 
+const repeatableBody = Type.Object({
+  ...pipelineBody.properties,
+  guard_replace: Type.Optional(
+    Type.Boolean({ description: 'Refuses a REPLACE that could run the action of a foreign key.' }),
+  ),
+});
+
 const schema = {
   summary: 'Runs the requests of a libSQL client so that they can be repeated.',
   headers,
-  body: pipelineBody,
+  body: repeatableBody,
   response: {
     200: pipelineResults,
     default: closedObject(
@@ -171,7 +178,9 @@ const run = (
   baton: string | null,
 ): Promise<void> => {
   const mayBeExpired = baton !== null && endingOf(requests) === 'rollback';
-  return serve(reply, { baton, mayBeExpired, attempt }, async function* (interpreter, stream) {
+  const guardsReplace = (reply.request.body as Type.Static<typeof repeatableBody>).guard_replace;
+  const opening = { baton, mayBeExpired, attempt, guardsReplace: guardsReplace === true };
+  return serve(reply, opening, async function* (interpreter, stream) {
     const tail = async () => batonMembers(await suspend(reply, stream));
     for await (const piece of interpreter.runPipeline(requests, tail)) {
       if (attempt.stoppedBy !== undefined) {

@@ -43,16 +43,19 @@ interface Opening {
   readonly mayBeExpired: boolean;
   readonly defaults?: Defaults;
   readonly attempt?: Attempt;
+  /** The client says that its user has not asked for foreign keys. */
+  readonly guardsReplace?: boolean;
 }
 
 /** Runs a request on its stream. `run` yields the body, and suspends the stream. */
 export const serve = async (
   reply: FastifyReply,
-  { baton, mayBeExpired, defaults, attempt }: Opening,
+  { baton, mayBeExpired, defaults, attempt, guardsReplace = false }: Opening,
   run: (interpreter: Interpreter, stream: Stream) => AsyncGenerator<string>,
 ): Promise<void> => {
   const client = new DataClient(reply.request, defaults);
   client.attempt = attempt;
+  client.guardsReplace ||= guardsReplace;
   let stream: Stream;
   if (baton === null) stream = Stream.create(client);
   else if (mayBeExpired) stream = await resumeForRollback(client, parseBaton(baton));

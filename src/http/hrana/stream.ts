@@ -29,6 +29,7 @@ import {
   fitsInBaton,
   type IdleState,
   initialPragmas,
+  keysAsked,
 } from './batons.ts';
 import {
   type ChangesSource,
@@ -631,7 +632,17 @@ export class Stream {
     if (denial !== undefined) return denial;
     const others = this.#pragmas.filter((other) => other !== name);
     this.#pragmas = isOn ? [...others, name] : others;
+    if (name === 'foreign_keys' && isOn) this.#askForKeys();
     return emptyOutput;
+  }
+
+  /** See `SqlRequest`. */
+  get #guardsReplace(): true | undefined {
+    return (this.#client.guardsReplace && !this.#pragmas.includes(keysAsked)) || undefined;
+  }
+
+  #askForKeys(): void {
+    if (this.#guardsReplace) this.#pragmas = [...this.#pragmas, keysAsked];
   }
 
   /**
@@ -639,7 +650,7 @@ export class Stream {
    * `foreign_keys` is a field of the request instead, because a transaction ignores that pragma.
    */
   #pragmaStatements(): BoundSql[] {
-    const names = this.#pragmas.filter((name) => name !== 'foreign_keys');
+    const names = this.#pragmas.filter((name) => name !== 'foreign_keys' && name !== keysAsked);
     return names.map((name) => ({ sql: { kind: 'read', text: `PRAGMA ${name} = ON` }, args: [] }));
   }
 
@@ -648,7 +659,8 @@ export class Stream {
     const { name, isOn } = sql;
     // Only the stream knows the value. A reader's connection would report its own default.
     if (isOn === undefined) return `SELECT ${Number(this.#pragmas.includes(name))} AS ${name}`;
-    // As in SQLite, this one does nothing inside a transaction.
+    if (name === 'foreign_keys' && isOn) this.#askForKeys();
+    // As in SQLite, this one changes nothing inside a transaction.
     if (name === 'foreign_keys') return noOperation.text;
     this.#setPragma(name, isOn);
     return sql.text;
@@ -965,7 +977,17 @@ export class Stream {
     const { atomic: transaction = false, hasUserLevel = false, isBulk } = options;
     const transactionId = this.#transaction?.id;
     const foreignKeys = this.#foreignKeysOverride;
-    const request = { kind, texts, statements, transaction, transactionId, foreignKeys, isBulk };
+    const guardsReplace = this.#guardsReplace;
+    const request = {
+      kind,
+      texts,
+      statements,
+      transaction,
+      transactionId,
+      foreignKeys,
+      guardsReplace,
+      isBulk,
+    };
     return this.#claim === undefined
       ? this.#client.send(request, hasUserLevel)
       : this.#sendWithClaim(request);

@@ -28,7 +28,7 @@ import { itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
 import type { Principal } from '#security/auth/principal.ts';
 import { AuthorizationCache, dependsOnOrder, type UserResults } from './authorization-cache.ts';
 import { denied, requirePermission } from './caller.ts';
-import { accepted, type SqlRequest, TextTable } from './data-request.ts';
+import { accepted, isHrana, type SqlRequest, TextTable } from './data-request.ts';
 import type { ReadAudit } from './read-audit.ts';
 import type { RunningRequest, RunningSql } from './running-requests.ts';
 
@@ -101,6 +101,7 @@ export class RequestAuthorizer {
       : this.#analyzeWithParameters(running, options);
     return andThen(analysis, (done) => {
       const sql = applyRights(running, done, options);
+      this.#guardReplace(running, done);
       if (running.auditsReads && request.kind !== 'describe')
         this.#readAudit?.recordStatements(
           running.caller,
@@ -124,6 +125,17 @@ export class RequestAuthorizer {
   /** The result for each text as it was sent, whoever sent it. @throws CodedError */
   async check(running: RunningRequest, sql: Sql): Promise<readonly AuthorizationResult[]> {
     return (await this.#askReader(running, sql, {})).authorizations;
+  }
+
+  /** Refuses a REPLACE that would run the actions of foreign keys that nobody has asked for. */
+  #guardReplace({ request, options }: RunningSql, { results }: Analysis): void {
+    if (request.kind === 'query' || request.kind === 'describe') return;
+    const isUnasked = this.#backend.view.foreignKeys === 'unasked';
+    if (!(isHrana(options) ? request.guardsReplace : isUnasked)) return;
+    for (const result of results) {
+      if (result.kind === 'allowed' && result.cascadingReplace !== undefined)
+        throw new CodedError('statement_refused', result.cascadingReplace);
+    }
   }
 
   async #analyzeWithParameters(running: RunningSql, options: AuthorizeOptions): Promise<Analysis> {

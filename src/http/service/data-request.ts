@@ -63,6 +63,8 @@ export interface SqlRequest extends Sql, Waiting {
   readonly mark?: string | undefined;
   /** Replaces `db.foreignKeys`. */
   readonly foreignKeys?: boolean | undefined;
+  /** Only for a libSQL stream: its client has not asked for the foreign keys that it has on. */
+  readonly guardsReplace?: boolean | undefined;
 }
 
 /** What to do. forwarded-request.ts has the form in which it travels between nodes. */

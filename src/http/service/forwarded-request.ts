@@ -37,6 +37,7 @@ export const messageOf = (
     isBulk: 'isBulk' in request ? request.isBulk : undefined,
     attempt: 'attempt' in request ? request.attempt : undefined,
     foreignKeys: 'foreignKeys' in request ? request.foreignKeys : undefined,
+    guardsReplace: 'guardsReplace' in request ? request.guardsReplace : undefined,
     doubleQuotedStrings: options.doubleQuotedStrings,
     render: options.render,
     level,
@@ -78,7 +79,7 @@ export const requestOf = (message: ForwardRequest): DataRequest | undefined => {
 
 const unflatten = (message: ForwardRequest): DataRequest | undefined => {
   const { kind, texts, statements, transaction, foreignKeys, claim } = message;
-  const { startWithinMs, attempt } = message;
+  const { startWithinMs, attempt, guardsReplace } = message;
   const transactionId = message.transactionId || undefined;
   const idempotencyKey = message.idempotencyKey || undefined;
   const [first, second] = statements[0]?.positional ?? [];
@@ -101,6 +102,7 @@ const unflatten = (message: ForwardRequest): DataRequest | undefined => {
         isBulk: message.isBulk,
         startWithinMs,
         foreignKeys,
+        guardsReplace,
       };
     case 'load-step':
       if (first instanceof Uint8Array) return { kind, step: decodeLoadStep(first) };
@@ -110,7 +112,7 @@ const unflatten = (message: ForwardRequest): DataRequest | undefined => {
     case 'transaction-open':
       return statements.length === 0
         ? { kind, foreignKeys, startWithinMs, attempt }
-        : { kind, texts, statements, foreignKeys, startWithinMs, attempt };
+        : { kind, texts, statements, foreignKeys, guardsReplace, startWithinMs, attempt };
     case 'transaction-commit':
     case 'transaction-rollback':
     case 'transaction-claim':

@@ -25,6 +25,7 @@ export interface ForwardRequest {
   mark?: string;
   startWithinMs?: number;
   attempt: BeginAttempt | null;
+  guardsReplace?: boolean;
   issuance: Issuance | null;
 }
 

@@ -31,6 +31,11 @@ const descriptor = {
          "oneof": [
           "startWithinMs"
          ]
+        },
+        "_guardsReplace": {
+         "oneof": [
+          "guardsReplace"
+         ]
         }
        },
        "fields": {
@@ -147,6 +152,14 @@ const descriptor = {
         "attempt": {
          "type": "BeginAttempt",
          "id": 25
+        },
+        "guardsReplace": {
+         "type": "bool",
+         "id": 28,
+         "protoName": "guards_replace",
+         "options": {
+          "proto3_optional": true
+         }
         },
         "issuance": {
          "type": "Issuance",

@@ -6,6 +6,9 @@ import { join } from 'node:path';
 /** The commit from which the tests upgrade: that of 1.7.0. */
 export const previousRelease = 'c62c1b8255f9a1457974c240c6607966c1befc38';
 
+/** The commit of 1.7.0, the last release whose new clusters had foreign keys off. */
+export const releaseWithKeysOff = 'c62c1b8255f9a1457974c240c6607966c1befc38';
+
 /** The commit of 1.6.0, the last release without bulk steps, deadlines and erased results. */
 export const releaseWithoutBulkSteps = '5d3ff61bad488deb170cd85aa2d117a48d37065c';
 

@@ -44,7 +44,8 @@ class Connection:
         isolation_level: None turns implicit transactions off.
         autocommit: as in Python 3.12. With False, even a read makes other writes wait until the
             next commit or rollback.
-        foreign_keys: the first value of `PRAGMA foreign_keys`.
+        foreign_keys: the first value of `PRAGMA foreign_keys`. By default the keys are on, but
+            a REPLACE that could delete or change child rows fails.
         check_same_thread: if False, other threads may use the connection, one call at a time.
         detect_types: `PARSE_DECLTYPES`, `PARSE_COLNAMES` or both, for `register_converter`.
         factory: for `connect`, a subclass of `Connection` to create instead.
@@ -102,7 +103,7 @@ class Connection:
         cert: Path | None = None,
         key: Path | None = None,
         autocommit: bool | int = LEGACY_TRANSACTION_CONTROL,
-        foreign_keys: bool = True,
+        foreign_keys: bool | None = None,
     ) -> None:
         if not timeout >= 0:
             raise ValueError("The timeout must be a number of seconds, and not negative")

@@ -85,14 +85,17 @@ def foreign_keys_value(statement: Statement) -> bool | None:
 class Session:
     """Runs statements. Its methods raise what `Cluster.call` does, and the errors of SQL."""
 
-    def __init__(self, cluster: Cluster, timeout: float, foreign_keys: bool) -> None:
+    def __init__(self, cluster: Cluster, timeout: float, foreign_keys: bool | None) -> None:
         #: As `last_insert_rowid()` of a connection to SQLite.
         self.last_rowid = 0
         #: How many requests have committed something, or may have.
         self.commit_count = 0
         self._cluster = cluster
         self._timeout = timeout
-        self._pragmas = {} if foreign_keys else {"FOREIGN_KEYS": "PRAGMA foreign_keys=OFF"}
+        are_keys_on = foreign_keys is None or foreign_keys
+        self._pragmas = {} if are_keys_on else {"FOREIGN_KEYS": "PRAGMA foreign_keys=OFF"}
+        #: A program for `sqlite3` does not expect a REPLACE to cascade, unless it asks for keys.
+        self._guards_replace = foreign_keys is None
         self._transaction: _Transaction | None = None
 
     @property
@@ -110,6 +113,7 @@ class Session:
 
     def set_foreign_keys_after_transaction(self, pragma: Statement) -> None:
         self._pragmas["FOREIGN_KEYS"] = pragma.text
+        self._guards_replace &= not foreign_keys_value(pragma)
 
     def abandon_calls_if(self, is_unwanted: Callable[[], bool]) -> None:
         """Each call asks while it waits, except one that ends a transaction."""
@@ -286,7 +290,7 @@ class Session:
         return list(response["results"])
 
     def _call(self, purpose: Purpose, baton: str | None, requests: list[Json]) -> Json:
-        pipeline = {"baton": baton, "requests": requests}
+        pipeline = {"baton": baton, "requests": requests, "guard_replace": self._guards_replace}
         try:
             return self._cluster.call(purpose, pipeline, self._timeout)
         except OutcomeUnknownError:
@@ -312,6 +316,7 @@ class Session:
         return [{"sql": sql} for sql in self._pragmas.values()]
 
     def _set_pragma(self, name: str, statement: Statement) -> None:
+        self._guards_replace &= not foreign_keys_value(statement)
         if self._transaction is None:
             # The server checks that the user may set it, and refuses one that nothing follows.
             [batch] = chain([statement.bind(), {"sql": "SELECT 1"}])

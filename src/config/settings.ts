@@ -532,8 +532,8 @@ export const sections = {
     ),
     statusCodes: flag(false, 'Respond with 401 to every denied request, as rqlite does.'),
     doubleQuotedStrings: flag(
-      true,
-      'Read "text" as a string where no column has that name, as rqlite does. Turn it off to make a misspelt "column" an error.',
+      false,
+      'Read "text" as a string where no column has that name, so that a misspelt "column" is no error. If it is not set at all, "text" is a string only in the rows of INSERT ... VALUES, or as `compat.rqlite` says.',
     ),
     plaintextPasswords: flag(false, 'Accept plaintext passwords in the auth file, as rqlite does.'),
   },

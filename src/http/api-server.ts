@@ -9,6 +9,7 @@ import { connectionsMax, connectionsUnauthenticatedMax } from '#base/limits.ts';
 import type { Sample } from '#base/telemetry/exposition.ts';
 import type { StatementStatistics } from '#base/telemetry/statement-statistics.ts';
 import type { QueueSettings } from '#config/settings.ts';
+import type { DoubleQuotedStrings } from '#protocol/authorization.ts';
 import type { AuthReload } from '#security/auth/auth-file.ts';
 import type { CertificateExpiry } from '#security/tls/certificate-expiry.ts';
 import type { HandshakeFailureCode } from '#security/tls/secure-context.ts';
@@ -75,7 +76,7 @@ export interface ApiServerOptions extends AppOptions {
   /** `compat.rqlite`; off unless given. */
   readonly rqliteHabits?: boolean;
   /** `compat.doubleQuotedStrings`: double-quoted text is redacted from logged statements too. */
-  readonly doubleQuotedStrings: boolean;
+  readonly doubleQuotedStrings: DoubleQuotedStrings;
   readonly onSlow: (slow: SlowRequest) => void;
   readonly onQueueFailure: (failure: QueueFailure & RequestOrigin) => void;
   readonly onHandshakeFailed?: (
@@ -134,11 +135,13 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
     nowMs,
     slowMs: options.slowMs,
     doubleQuotedStrings: options.doubleQuotedStrings,
+    rqliteHabits: options.rqliteHabits,
     onSlow: options.onSlow,
   });
   const readAudit = new ReadAudit(options.audit.record, nowMs);
-  const authorizer = new RequestAuthorizer(backend, options.doubleQuotedStrings, readAudit);
-  const recorder = new StatementRecorder(options.doubleQuotedStrings);
+  const hasQuotedStrings = options.doubleQuotedStrings !== false;
+  const authorizer = new RequestAuthorizer(backend, hasQuotedStrings, readAudit);
+  const recorder = new StatementRecorder(hasQuotedStrings);
   const data = new DataService({
     recorder,
     backend,

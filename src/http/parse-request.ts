@@ -47,6 +47,9 @@ const shortBlobBytes = 22;
 export const blobsMaxOf = (bytesMax: number, fittingValues: number): number =>
   Math.floor(Math.max(fittingValues / valuesPerBlob, bytesMax / shortBlobBytes));
 
+/** What becomes of a parameter such as `"x'0aff'"`, which rqlite's clients mean as a BLOB. */
+export type HexStrings = 'refused' | 'text' | 'blob';
+
 /**
  * Statements of a JSON body.
  *
@@ -57,12 +60,13 @@ export function* statementsFromJson(
   body: Buffer,
   bytesMax = bodyBytesMax,
   fittingValues = Infinity,
+  hexStrings: HexStrings = 'refused',
 ): Sliced<Sql | BodyFault> {
   try {
     const source = body.toString('utf8');
     // Invalid UTF-8 decodes to U+FFFD, so most bodies skip the full check.
     if (source.includes('\ufffd') && !isUtf8(body)) fail(notUtf8Message);
-    const state: ParseState = { numbers: [], keys: 0, blobs: 0 };
+    const state: ParseState = { numbers: [], keys: 0, blobs: 0, hexStrings };
     let scannedKeys = 0;
     const parsed = yield* parseJsonSliced(source, {
       parsePiece: (piece) => JSON.parse(withPlaceholders(piece, state.numbers)),
@@ -146,6 +150,7 @@ interface ParseState {
   /** The number of object keys and of blobs seen so far. */
   keys: number;
   blobs: number;
+  readonly hexStrings: HexStrings;
 }
 
 /** Undefined for an empty text, which has no result entry. */
@@ -210,12 +215,15 @@ const parseNumber = (value: number, { numbers }: ParseState): bigint | number =>
   return Number.isInteger(value) ? integerOf(value) : value;
 };
 
-/** rqlite stores text of the form X'hex' as a BLOB. */
+const ambiguousMessage =
+  "a parameter of the form x'...' could be text or a BLOB; add raw_values to the URL for text, or send a BLOB as an array of bytes; compat.rqlite reads it as a BLOB";
+
 const textOrBlob = (text: string, state: ParseState): Value => {
-  if (!text.includes("'")) return text;
+  if (state.hexStrings === 'text' || !text.includes("'")) return text;
   if (!text.endsWith("'") && !/'\s+$/.test(text.slice(-64))) return text;
   const hex = blobPattern.exec(text)?.[1];
   if (hex === undefined) return text;
+  if (state.hexStrings === 'refused') fail(ambiguousMessage);
   state.blobs += 1;
   return Buffer.from(hex, 'hex');
 };

@@ -1,25 +1,31 @@
-// Query strings by rqlite's rules. Keys are case-sensitive, the first of repeated keys wins, and
-// unknown keys are ignored. A flag is true if present, even as `?pretty=false`. Durations use Go's
-// syntax. A query is split by `parseQuery`, validated by fastify against the route's `querySchema`,
-// and converted by `parametersFrom`.
+// Query strings, with rqlite's names. Keys are case-sensitive, the first of repeated keys wins, and
+// durations use Go's syntax. A query is split by `parseQuery`, checked by `checkedQuery` unless
+// `compat.rqlite` is on, validated by fastify against the route's `querySchema`, and converted by
+// `parametersFrom`.
 
 import type { ErrorObject } from 'ajv';
+import { closest } from 'fastest-levenshtein';
 import * as Type from 'typebox';
 import { CodedError } from '#base/errors.ts';
 import { parseGoDurationMs } from '#base/text/duration.ts';
 import { loadPlans } from '#protocol/backend.ts';
 import { queryKeysMax } from './limits.ts';
 
-const flag = (description: string) => Type.String({ description: `${description} (A flag.)` });
+const flagValues = ['', 'true', '1', 'false', '0'];
+
+const flag = (description: string) => oneOf(flagValues, `${description} (A flag.)`);
 
 const duration = (description: string) =>
   Type.String({ description, format: 'go-duration', examples: ['1m30s'] });
 
 const integer = (description: string) => Type.String({ description, format: 'int64' });
 
-/** Not an enum: case is ignored, and unknown values mean the default. */
+/** Not an enum, because case is ignored, and only some routes refuse other values. */
 const oneOf = (examples: readonly string[], description: string) =>
   Type.String({ description, examples });
+
+const choicesOf = (schema: object): readonly string[] | undefined =>
+  'examples' in schema && !('format' in schema) ? (schema.examples as string[]) : undefined;
 
 const levels = ['none', 'weak', 'linearizable', 'strong', 'auto'] as const;
 
@@ -30,7 +36,7 @@ export const parameterSchemas = {
   timings: flag('Report the elapsed seconds, per result and in total.'),
   associative: flag('Rows as objects.'),
   blob_array: flag('BLOBs as arrays of integers.'),
-  raw_values: flag('Values as stored, not as booleans or RFC 3339 times.'),
+  raw_values: flag('Strings in parameters are always text, and results are as stored.'),
   qualify_columns: flag('Columns as table.column where the origin is known.'),
   transaction: flag('Run all statements in one transaction.'),
   level: oneOf(levels, 'Read consistency level. Defaults to weak.'),
@@ -144,6 +150,63 @@ const forwardedMsMax = 2 * dbTimeoutMsMax;
 
 export type Query = Readonly<Partial<Record<ParameterName, string>>>;
 
+/** rqlite has these, so its clients may send them. */
+const namesWithoutEffect = [
+  'retries',
+  'noparse',
+  'norwrandom',
+  'norwtime',
+  'bypass',
+  'errors',
+  'vtypes',
+  'chunk_kb',
+];
+
+/** The values of each name, if it has a list of them. Clients send some names to every route. */
+const knownNames: ReadonlyMap<string, readonly string[] | undefined> = new Map([
+  ...Object.entries(parameterSchemas).map(([name, schema]) => [name, choicesOf(schema)] as const),
+  ...namesWithoutEffect.map((name) => [name, undefined] as const),
+]);
+
+/**
+ * Leaves out the flags that are false.
+ *
+ * @param runsSql a misspelling could change what the SQL does, so it is refused
+ * @throws CodedError `bad_request`
+ */
+export const checkedQuery = (query: Query, runsSql: boolean): Query => {
+  const checked: Record<string, string> = {};
+  for (const [name, text] of Object.entries(query)) {
+    if (!knownNames.has(name)) {
+      if (runsSql) throw unknownName(name);
+      continue;
+    }
+    const choices = knownNames.get(name);
+    const choice = choices && choose(choices, text);
+    if (runsSql && choices !== undefined && choice === undefined && text !== '')
+      throw unknownValue(name, choices);
+    if (choice !== 'false' && choice !== '0') checked[name] = text;
+  }
+  return checked;
+};
+
+const shownNameCharactersMax = 40;
+
+const unknownName = (name: string): CodedError => {
+  const shown = name.slice(0, shownNameCharactersMax).toWellFormed();
+  // rqlite-js offers `atomic` for a transaction, and rqlite ignores it.
+  const meant =
+    name === 'atomic' ? 'transaction' : closest(shown.toLowerCase(), [...knownNames.keys()]);
+  return invalidQuery(
+    `unknown query parameter ${JSON.stringify(shown)}; did you mean ${meant}? compat.rqlite ignores unknown ones`,
+  );
+};
+
+const unknownValue = (name: string, choices: readonly string[]): CodedError =>
+  invalidQuery(
+    `the query parameter ${name} must be one of ${choices.filter(Boolean).join(', ')}; compat.rqlite accepts any value`,
+  );
+
 /** Converts a valid query, and fills in the defaults. */
 export const parametersFrom = (query: Query) => ({
   /** The statement of a GET; undefined when absent, never empty. */
@@ -171,8 +234,8 @@ export const parametersFrom = (query: Query) => ({
   dbTimeoutMs: durationMs(query.db_timeout, dbTimeoutMsMax) || undefined,
   queue: query.queue !== undefined,
   wait: query.wait !== undefined,
-  // Unlike rqlite's flags, this one destroys data: `replace=false` must not set it.
-  replace: query.replace === '' || query.replace === 'true' || query.replace === '1',
+  // This one destroys data: `replace=false` must not set it, even with `compat.rqlite`.
+  replace: choose(['', 'true', '1'], query.replace) !== undefined,
   plan: choose(loadPlans, query.plan),
   noLeader: query.noleader !== undefined,
   sync: query.sync !== undefined,

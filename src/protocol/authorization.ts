@@ -3,6 +3,12 @@
 import type { Message } from '#base/json/message-shape.ts';
 import type { columnSchema, replySchema, resultSchema } from './authorization-schema.ts';
 
+/**
+ * Where "text" is a string: wherever no column has that name, nowhere, or only in the rows of
+ * INSERT ... VALUES.
+ */
+export type DoubleQuotedStrings = boolean | 'in-rows';
+
 /** The state of the connection on which texts will run. */
 export interface AuthorizationOptions {
   /**
@@ -22,7 +28,9 @@ export interface AuthorizationOptions {
 export type ResultColumn = Message<typeof columnSchema>;
 
 /** Texts to authorize in order. DDL in one text applies to those after it. */
-export interface AuthorizeRequest extends AuthorizationOptions {
+export interface AuthorizeRequest extends Omit<AuthorizationOptions, 'doubleQuotedStrings'> {
+  /** A reader fills in the node's setting. */
+  readonly doubleQuotedStrings?: DoubleQuotedStrings | undefined;
   readonly texts: readonly string[];
   /** The lower-case names of the views that the user may read without their tables. */
   readonly views?: readonly string[] | undefined;

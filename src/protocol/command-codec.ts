@@ -54,6 +54,7 @@ export function* encodeCommandSliced(command: Command): Sliced<Buffer> {
     idempotency: idempotency && checkedIdempotency(idempotency),
     interactive: interactive && interactiveFields(interactive),
     foreignKeys: command.foreignKeys,
+    endsWithFailedTransaction: command.endsWithFailedTransaction,
     credentialId: command.credentialId,
     clientAddress: command.clientAddress,
   };
@@ -98,6 +99,7 @@ export const decodeCommand = (input: Uint8Array): Command => {
   if (idempotency) command.idempotency = checkedIdempotency(idempotency);
   if (interactive) command.interactive = interactiveFrom(interactive);
   if (foreignKeys !== undefined) command.foreignKeys = foreignKeys;
+  if (message.endsWithFailedTransaction === true) command.endsWithFailedTransaction = true;
   if (credentialId !== undefined) command.credentialId = credentialId;
   if (clientAddress !== undefined) command.clientAddress = clientAddress;
   return command;

@@ -97,6 +97,11 @@ export interface Command extends Sql, WriteOrigin {
   readonly interactive?: Interactive;
   /** PRAGMA foreign_keys at the start of the request. Absent: the cluster's setting. */
   readonly foreignKeys?: boolean | undefined;
+  /**
+   * Nothing runs after a failure within the request's own BEGIN or SAVEPOINT. Only the leader reads
+   * this. It records the remaining statements as failed, so every release skips them.
+   */
+  readonly endsWithFailedTransaction?: true | undefined;
 }
 
 /**

@@ -5,7 +5,7 @@ import type { outcomeSchema } from './outcome-schema.ts';
 /** Results as JSON text, or the reason why the command did not run. */
 export type Outcome = Message<typeof outcomeSchema>;
 
-/** Flags that select the result format. They fit one byte. */
+/** Flags that select the result format. */
 export const renderBits = {
   /** Results are rendered only if this is set. */
   wanted: 1,
@@ -19,7 +19,12 @@ export const renderBits = {
   rawValues: 64,
   /** Results of libSQL's protocol instead of rqlite's; see db/sqlite/hrana-results.ts. */
   hrana: 128,
+  /** Declared types turn values into RFC 3339 times. From `compat.rqlite`, not from the request. */
+  times: 256,
 } as const;
+
+/** The `renderBits` that a log entry or a forwarded request can hold. */
+export const requestedRenderBits = 255;
 
 /** Whether a result in the format `renderBits.hrana` is an Error, and not a StmtResult. */
 export const isHranaError = (text: string): boolean => text.startsWith('{"message"');

@@ -62,14 +62,16 @@ export const startRecorded = (
   }
 };
 
+const likeRqlite = `${keysOff}compat: { rqlite: true }\n`;
+
 const startCluster = async (
   nodes: number,
   users: readonly RecordedUser[] | undefined,
 ): Promise<RecordedServer> => {
   // The recordings depend on which node is the leader.
   const cluster = await (nodes === 3
-    ? Cluster.startSteady([], keysOff)
-    : Cluster.startWith(keysOff, [], nodes));
+    ? Cluster.startSteady([], likeRqlite)
+    : Cluster.startWith(likeRqlite, [], nodes));
   if (users !== undefined) await addUsers(cluster, users);
   const send: Send = (at, path, options) => cluster.request(at, path, options);
   await transferLeadership(send, 0);
@@ -138,7 +140,7 @@ const startWithReplica = async (): Promise<RecordedServer> => {
 
 /** One member of three, whose peers never come. */
 const startWithoutQuorum = async (): Promise<RecordedServer> => {
-  const cluster = await Cluster.withoutNodes(3);
+  const cluster = await Cluster.withoutNodes(3, likeRqlite);
   cluster.node(0).start();
   await eventually('the node is serving', async () => {
     return (await cluster.request(0, '/readyz?noleader').catch(() => undefined))?.status === 200;

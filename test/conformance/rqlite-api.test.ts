@@ -137,10 +137,10 @@ const openApiServer = (
     foreignKeys: flags.includes('-fk'),
     anonymousPermissions: ['query', 'status', 'all'],
     ...(authFile === undefined ? withoutHashes : { authFile: authFileOf(authFile) }),
-    apiServer:
-      flags.includes('-http-allow-origin') && origin !== undefined
-        ? { allowOrigins: [origin] }
-        : {},
+    apiServer: {
+      rqliteHabits: true,
+      allowOrigins: flags.includes('-http-allow-origin') && origin !== undefined ? [origin] : [],
+    },
   });
 };
 

@@ -16,6 +16,7 @@ import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
 import type { ApiServer } from '#http/api-server.ts';
 import type { Backend, NodeView, RunningQuery } from '#http/backend.ts';
 import type { KillResult } from '#http/service/running-requests.ts';
+import type { DoubleQuotedStrings } from '#protocol/authorization.ts';
 import type { BackendRefusal, ClusterNode } from '#protocol/backend.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward.ts';
@@ -54,6 +55,8 @@ export class LocalBackend implements Backend {
   refuseProposals: BackendRefusal | undefined;
   /** Makes reads time out. */
   readsTimeOut = false;
+  /** The setting that readers get. */
+  doubleQuotedStrings: DoubleQuotedStrings = 'in-rows';
   /** Maps the real schema index of a read to the reported one. */
   mapReadSchemaIndex: ((schemaIndex: number) => number) | undefined;
   /** The leader's side of forwarding: another API server's `serveForwarded`. */
@@ -218,7 +221,7 @@ export class LocalBackend implements Backend {
     this.calls.authorize += 1;
     if (this.refusal !== undefined) return this.#refuse(this.refusal);
     await nextTurn();
-    const { doubleQuotedStrings = true } = request;
+    const { doubleQuotedStrings = this.doubleQuotedStrings } = request;
     const reply = this.#readers
       .find(request.snapshot)
       ?.authorize({ ...request, doubleQuotedStrings });

@@ -2,13 +2,17 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { statementsFromJson, statementsFromTextBody } from '#http/parse-request.ts';
+import {
+  type HexStrings,
+  statementsFromJson,
+  statementsFromTextBody,
+} from '#http/parse-request.ts';
 import type { Sql, Statement, Value } from '#protocol/command.ts';
 import { atOnce } from '#protocol/sliced.ts';
 import { fc } from '#test/support/seeded-fast-check.ts';
 
-const parse = (body: string | Buffer): Sql => {
-  const result = atOnce(statementsFromJson(Buffer.from(body)));
+const parse = (body: string | Buffer, hexStrings?: HexStrings): Sql => {
+  const result = atOnce(statementsFromJson(Buffer.from(body), undefined, undefined, hexStrings));
   if ('fault' in result) return assert.fail(result.fault);
   return result;
 };
@@ -18,13 +22,13 @@ const faultOf = (body: string | Buffer): string => {
   return 'fault' in result ? result.fault : assert.fail(`accepted: ${String(body).slice(0, 80)}`);
 };
 
-const firstStatement = (body: string): Statement => {
-  const [statement] = parse(body).statements;
+const firstStatement = (body: string, hexStrings?: HexStrings): Statement => {
+  const [statement] = parse(body, hexStrings).statements;
   return statement ?? assert.fail('no statement');
 };
 
-const boundValue = (json: string): Value => {
-  const [value] = firstStatement(`[["?",${json}]]`).positional;
+const boundValue = (json: string, hexStrings?: HexStrings): Value => {
+  const [value] = firstStatement(`[["?",${json}]]`, hexStrings).positional;
   return value === undefined ? assert.fail('nothing bound') : value;
 };
 
@@ -105,11 +109,14 @@ test('null, booleans and texts are bound as they are', () => {
   assert.equal(boundValue('"\\u0000"'), '\0');
 });
 
-test('texts of the form X’hex’ and arrays of bytes are BLOBs', () => {
-  for (const json of ['"X\'0aFF\'"', '"x\'0aff\'"', '" x\'0aff\' "', '[10,255]']) {
-    assert.deepEqual(boundValue(json), Buffer.from([10, 255]), json);
+test('arrays of bytes are BLOBs, and texts of the form X’hex’ are what the request says', () => {
+  for (const json of ['"X\'0aFF\'"', '"x\'0aff\'"', '" x\'0aff\' "']) {
+    assert.deepEqual(boundValue(json, 'blob'), Buffer.from([10, 255]), json);
+    assert.equal(boundValue(json, 'text'), JSON.parse(json));
+    assert.match(faultOf(`[["?",${json}]]`), /could be text or a BLOB/);
   }
-  assert.deepEqual(boundValue('"x\'\'"'), Buffer.alloc(0));
+  assert.deepEqual(boundValue('[10,255]'), Buffer.from([10, 255]));
+  assert.deepEqual(boundValue('"x\'\'"', 'blob'), Buffer.alloc(0));
   assert.deepEqual(boundValue('[]'), Buffer.alloc(0));
   for (const json of ['"X\'0\'"', '"X\'0g\'"', '"xX\'00\'"', '"X\'00"', '"it\'s\'"']) {
     assert.equal(typeof boundValue(json), 'string', json);
@@ -229,7 +236,7 @@ test('a BLOB is an array of numbers that are written as integers', () => {
 test('tiny blobs are limited by their memory, but a body may be full of longer ones', () => {
   const parse = (blob: unknown, count: number) => {
     const body = Buffer.from(JSON.stringify([['SELECT 1', ...Array(count).fill(blob)]]));
-    return atOnce(statementsFromJson(body, 2200, 200));
+    return atOnce(statementsFromJson(body, 2200, 200, 'blob'));
   };
   assert.ok('statements' in parse("x'0011223344556677'", 100));
   for (const blob of ["x''", []]) assert.match(JSON.stringify(parse(blob, 101)), /than 100 blobs/);

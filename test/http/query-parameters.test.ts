@@ -88,7 +88,7 @@ test('integers are limited to 64 bits', async (context) => {
   assert.equal(read('trailing_logs=9223372036854775807').trailingLogs, Number.MAX_SAFE_INTEGER);
 });
 
-test('a flag is true if present, whatever its value', () => {
+test('unchecked, as with compat.rqlite, a flag is true if present, whatever its value', () => {
   for (const query of ['pretty', 'pretty=', 'pretty=yes', 'pretty=false', 'x&pretty']) {
     assert.equal(read(query).pretty, true, query);
   }

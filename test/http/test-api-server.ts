@@ -150,6 +150,7 @@ export const openTestApiServer = async (
     foreignKeys: options.foreignKeys ?? false,
     captures: options.captures ?? false,
   });
+  backend.doubleQuotedStrings = options.apiServer?.doubleQuotedStrings ?? 'in-rows';
   const denials: Denial[] = [];
   const audited: AuditEvent[] = [];
   const faults: unknown[] = [];
@@ -170,7 +171,7 @@ export const openTestApiServer = async (
     allowOrigins: [],
     alwaysUnauthorized: false,
     slowMs: 0,
-    doubleQuotedStrings: false,
+    doubleQuotedStrings: backend.doubleQuotedStrings,
     onSlow: () => {},
     requestIdPrefix: 'test',
     nowMs: () => performance.now(),

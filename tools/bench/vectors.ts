@@ -94,10 +94,7 @@ export const measureVectors = async (
   indexedRows: number,
 ): Promise<readonly VectorResult[]> => {
   const stockade: Run = (sql, vectors) =>
-    cluster.execute(
-      [[sql, ...vectors.map((vector) => `x'${vector.toString('hex')}'`)]],
-      '/db/request',
-    );
+    cluster.execute([[sql, ...vectors.map((vector) => [...vector])]], '/db/request');
   const local = openLocal(join(directory, 'vec.sqlite'), withSqliteVec);
   const subjects: [name: string, run: Run, dialect: Dialect, rows: number][] = [
     ['Stockade, `vec0`', stockade, vec0, rows],

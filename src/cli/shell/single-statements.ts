@@ -24,7 +24,7 @@ export class SingleStatements implements ShellConnection {
   }
 
   writeAtomically(statement: string, values: readonly (string | null)[]): Promise<ShellResult> {
-    return this.#send('transaction', [statement, ...values]);
+    return this.#send('transaction&raw_values', [statement, ...values]);
   }
 
   async #send(

@@ -22,10 +22,15 @@ import { nameOf } from '#db/sql/tokenizer.ts';
 import { hasUnorderedLimit } from '#db/sql/unordered-limit.ts';
 import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
-import type { Allowed, AuthorizationResult, AuthorizeRequest } from '#protocol/authorization.ts';
+import type {
+  Allowed,
+  AuthorizationResult,
+  AuthorizeRequest,
+  DoubleQuotedStrings,
+} from '#protocol/authorization.ts';
 import { describeCascadingReplace, mentionsReplace } from './cascading-replace.ts';
 import { describedByAll, withDescribedTables } from './described-tables.ts';
-import { withSingleQuotes } from './double-quoted.ts';
+import { explainMisquoted, withSingleQuotes } from './double-quoted.ts';
 import { refuseModule } from './extension-rules.ts';
 import { GrantedViews } from './granted-views.ts';
 import { refuseIndexSettings } from './index-commands.ts';
@@ -121,7 +126,10 @@ export class Authorizer {
   }
 
   /** An error in one of the authorizer's own queries must not crash the reader. */
-  #authorizeOrRefuse(text: StatementText, doubleQuotedStrings: boolean): AuthorizationResult {
+  #authorizeOrRefuse(
+    text: StatementText,
+    doubleQuotedStrings: DoubleQuotedStrings,
+  ): AuthorizationResult {
     try {
       return this.#authorizeText(text, doubleQuotedStrings);
     } catch (thrown) {
@@ -133,7 +141,7 @@ export class Authorizer {
 
   #authorizeText(
     { statements, refusal }: StatementText,
-    doubleQuotedStrings: boolean,
+    doubleQuotedStrings: DoubleQuotedStrings,
   ): AuthorizationResult {
     if (refusal !== undefined) return refusedResult(refusal);
     const allowed: Allowed[] = [];
@@ -145,7 +153,7 @@ export class Authorizer {
       if (statementRefusal !== undefined) return refusedResult(statementRefusal);
       // Checking a foreign key does not count as a read, so they start turned off.
       this.#schemaDb.configure({ ...this.#state.settings, ['foreign_keys']: false });
-      const quoted = doubleQuotedStrings ? withSingleQuotes(statement, this.#schemaDb) : statement;
+      const quoted = withSingleQuotes(statement, this.#schemaDb, doubleQuotedStrings);
       const { parsed, error } = withVectorSql(quoted, this.#schemaDb);
       const dbstat = dbstatQueryOf(parsed);
       const [authorized = parsed] = parseText(dbstat?.withoutRows ?? '').statements;
@@ -153,12 +161,13 @@ export class Authorizer {
         error === undefined ? this.#authorizeStatement(authorized) : errorResult(error);
       if (authorization.kind === 'refused') return authorization;
       if (authorization.kind === 'error') {
-        if (allowed.every(({ access }) => access === 'read')) return authorization;
+        const { message } = authorization;
+        const failure = errorResult(
+          doubleQuotedStrings === 'in-rows' ? explainMisquoted(message) : message,
+        );
+        if (allowed.every(({ access }) => access === 'read')) return failure;
         // As in sqlite3_exec(), the statements before the error take effect.
-        return {
-          ...combineResults(allowed),
-          instead: [...texts, authorization.instead].join('; '),
-        };
+        return { ...combineResults(allowed), instead: [...texts, failure.instead].join('; ') };
       }
       const described = withDescribedTables(authorization, authorized, this.#schemaDb);
       allowed.push(this.#withGrantedViews(described, authorized));

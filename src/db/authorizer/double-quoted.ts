@@ -2,23 +2,31 @@
 // name; ours does not. Such strings are given single quotes before a statement is authorized and
 // logged, so every replica runs the same text whatever its settings.
 
+import { insertedRowTokens } from '#db/sql/inserted-rows.ts';
 import { foldCase, quoteString } from '#db/sql/names.ts';
 import { createdKind } from '#db/sql/schema-rules.ts';
 import { type ParsedStatement, parseText } from '#db/sql/statement-text.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from '#db/sql/tokenizer.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
+import type { DoubleQuotedStrings } from '#protocol/authorization.ts';
 import { refuseModule } from './extension-rules.ts';
 import { SchemaDb } from './schema-database.ts';
 
 /** The statement with single quotes around its strings; the same object if it needs no change. */
-export const withSingleQuotes = (parsed: ParsedStatement, schemaDb: SchemaDb): ParsedStatement => {
+export const withSingleQuotes = (
+  parsed: ParsedStatement,
+  schemaDb: SchemaDb,
+  where: DoubleQuotedStrings = true,
+): ParsedStatement => {
+  if (where === false) return parsed;
   if (parsed.verb === 'PRAGMA' || parsed.access === 'unknown' || !parsed.text.includes('"'))
     return parsed;
   const candidates = parsed.tokens.filter((_token, at) => mayBeString(parsed, at));
   if (candidates.length === 0) return parsed;
-  const strings = resolvesNamesLater(parsed)
-    ? findStringsByExecuting(parsed, schemaDb.objects())
-    : findStringsByPreparing(parsed, candidates, schemaDb);
+  let strings: ReadonlySet<Token>;
+  if (where === 'in-rows') strings = stringsInRows(parsed, candidates);
+  else if (resolvesNamesLater(parsed)) strings = findStringsByExecuting(parsed, schemaDb.objects());
+  else strings = findStringsByPreparing(parsed, candidates, schemaDb);
   return strings.size === 0
     ? parsed
     : (parseText(requoteStrings(parsed, strings)).statements[0] ?? parsed);
@@ -137,13 +145,28 @@ const objectsNamedBy = (text: string, schema: readonly SchemaObject[]): readonly
 const misquotedError =
   /^no such column: "(.*)" - should this be a string literal in single-quotes\?$/s;
 
+/** Adds the settings to SQLite's error for what may have been meant as a string. */
+export const explainMisquoted = (message: string): string =>
+  misquotedError.test(message)
+    ? `${message} (compat.doubleQuotedStrings, or compat.rqlite on /db, reads it as one)`
+    : message;
+
+/** These cannot name columns, so a bulk insert needs no search. */
+const stringsInRows = (
+  { text, tokens }: ParsedStatement,
+  candidates: readonly Token[],
+): ReadonlySet<Token> => {
+  const inRows = new Set(insertedRowTokens(text, tokens));
+  return new Set(candidates.filter((token) => inRows.has(token)));
+};
+
 /** Prepares the statement repeatedly: each time, SQLite's error names one more string. */
 const findStringsByPreparing = (
   parsed: ParsedStatement,
   candidates: readonly Token[],
   schemaDb: SchemaDb,
 ): ReadonlySet<Token> => {
-  const strings = new Set(insertedValues(parsed, candidates));
+  const strings = new Set(stringsInRows(parsed, candidates));
   const nextMisquoted = (): string | undefined =>
     misquotedError.exec(schemaDb.errorOf(requoteStrings(parsed, strings)) ?? '')?.[1];
   const byContent = Map.groupBy(
@@ -164,18 +187,4 @@ const findStringsByPreparing = (
     if (nextMisquoted() !== undefined) strings.add(token);
   }
   return strings;
-};
-
-/** The rows of a plain INSERT ... VALUES cannot name columns, so a bulk insert needs no search. */
-const insertedValues = (
-  { verb, text, tokens }: ParsedStatement,
-  candidates: readonly Token[],
-): readonly Token[] => {
-  if (verb !== 'INSERT' && verb !== 'REPLACE') return [];
-  const keywords = tokens.map((token) => keywordOf(text, token));
-  if (keywords.some((keyword) => ['SELECT', 'WITH', 'IN'].includes(keyword))) return [];
-  const from = tokens[keywords.indexOf('VALUES')]?.start ?? text.length;
-  const clause = keywords.findIndex((keyword) => keyword === 'ON' || keyword === 'RETURNING');
-  const until = tokens[clause]?.start ?? text.length;
-  return candidates.filter(({ start }) => from < start && start < until);
 };

@@ -299,7 +299,7 @@ export const refusedResult = ({
 });
 
 /** The result for a text that SQLite cannot prepare. */
-export const errorResult = (message: string): AuthorizationResult => ({
+export const errorResult = (message: string): Extract<AuthorizationResult, { kind: 'error' }> => ({
   kind: 'error',
   message,
   instead: recordedError(message),

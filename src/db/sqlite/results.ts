@@ -51,7 +51,9 @@ export interface ResultShape {
   /** Declared types in lower case, '' where there is none. */
   readonly types: readonly string[];
   readonly kinds: readonly ColumnKind[];
-  /** The result has inferred types, booleans or times, which SQLite cannot encode. */
+  /** For `renderBits.times`. */
+  readonly kindsWithTimes: readonly ColumnKind[];
+  /** The result has inferred types or booleans, which SQLite cannot encode. */
   readonly needsConversion: boolean;
   /** `names` and `types` as JSON. */
   readonly namesText: string;
@@ -72,7 +74,6 @@ const textPrefixes = [
 
 const kindOf = (type: string): ColumnKind => {
   if (type === 'boolean') return 'boolean';
-  if (timeTypes.has(type)) return 'time';
   const text = type === 'text' || type === 'json';
   return text || textPrefixes.some((prefix) => type.startsWith(prefix)) ? 'text-blob' : 'plain';
 };
@@ -90,7 +91,8 @@ export const shapeOf = (columns: readonly EngineColumn[]): ResultShape => {
     qualifiedNames: columns.map(({ name, table }) => (table === null ? name : `${table}.${name}`)),
     types,
     kinds,
-    needsConversion: types.includes('') || kinds.includes('boolean') || kinds.includes('time'),
+    kindsWithTimes: types.map((type) => (timeTypes.has(type) ? 'time' : kindOf(type))),
+    needsConversion: types.includes('') || kinds.includes('boolean'),
   };
 };
 
@@ -114,9 +116,17 @@ const jsonValue = (value: SqlValue, kind: ColumnKind, blobArray: boolean): strin
   return asText ? jsonString(textFromBytes(value)) : jsonBytes(value, blobArray);
 };
 
-/** One value as the `/db` routes encode it, given its column's declared type in lower case. */
+/** One value as the `/db` routes encode it by default, given its declared type in lower case. */
 export const encodeValue = (value: SqlValue, type: string): string =>
   jsonValue(value, kindOf(type), false);
+
+const kindsFor = (
+  { kinds, kindsWithTimes }: ResultShape,
+  render: number,
+): readonly ColumnKind[] => {
+  if ((render & renderBits.rawValues) !== 0) return [];
+  return (render & renderBits.times) === 0 ? kinds : kindsWithTimes;
+};
 
 const typeOfValue = (value: SqlValue): string => {
   if (value === null) return '';
@@ -169,7 +179,7 @@ export class RowsEncoder {
     this.#limits = limits;
     this.#hrana = isHrana(render);
     this.#types = shape.types;
-    this.#kinds = (render & renderBits.rawValues) === 0 ? shape.kinds : [];
+    this.#kinds = kindsFor(shape, render);
     this.#keys = this.#associative ? sortedKeys(this.#names) : [];
   }
 
@@ -188,7 +198,8 @@ export class RowsEncoder {
 
   /** Whether rows are arrays and no column type affects the encoding. */
   get isPlain(): boolean {
-    return !this.#shape.needsConversion && !this.#associative && !this.#hrana;
+    const converts = this.#shape.needsConversion || this.#kinds.includes('time');
+    return !converts && !this.#associative && !this.#hrana;
   }
 
   /** Rows so far. */
@@ -346,8 +357,8 @@ export const truncateMessage = (message: string, bytesLeft: number): string => {
   return message.length > length ? `${message.slice(0, length).toWellFormed()}...` : message;
 };
 
-// Like rqlite, columns declared `date`, `datetime` or `timestamp` are returned as RFC 3339. Text
-// that is not a time is returned unchanged, where rqlite returns the year 1.
+// With `renderBits.times`, columns declared `date`, `datetime` or `timestamp` are returned as RFC
+// 3339, like rqlite's. Text that is not a time is unchanged, where rqlite returns the year 1.
 
 const timePattern =
   /^(\d{4})-(\d\d)-(\d\d)(?:[ T](\d{1,2}):(\d\d)(?::(\d\d)(?:[.,](\d+))?([+-]\d\d:\d\d)?)?)?$/;

@@ -15,7 +15,7 @@ import { formatErrorResult, formatWriteResult, truncateMessage } from '#db/sqlit
 import { OutcomeChain } from '#db/storage/outcome-chain.ts';
 import { bulkResultsLengthMax } from '#protocol/bulk-step.ts';
 import type { Command } from '#protocol/command.ts';
-import { isHranaError } from '#protocol/outcome.ts';
+import { isHranaError, renderBits } from '#protocol/outcome.ts';
 import type { RecordedFailure } from '#protocol/proposal.ts';
 import { addFailure, type CostMeter, type StatementCost } from '#protocol/statement-cost.ts';
 import type { KeyEnforcement } from './foreign-keys.ts';
@@ -85,6 +85,14 @@ const unfinishedTransactionError = sqlError(
 );
 
 const notRunMessage = 'not run: an earlier schema change in this request failed';
+
+const skippedMessage = 'not run: a transaction in this request failed';
+
+const failedTransactionMessage =
+  'its transaction was rolled back, and the rest of the request did not run; with compat.rqlite it would continue';
+
+/** Without a message, because an entry may record one for each of its statements. */
+const skipped: Failure = { code: 'SKIPPED', message: '', unprepared: true };
 
 const isRequestPragma = (parsed: ParsedStatement | undefined): boolean =>
   parsed?.access === 'connection' && parsed.pragma !== undefined;
@@ -156,6 +164,8 @@ export class Session {
   #returnsRows = false;
   #schemaChanged = false;
   #schemaTouched = false;
+  /** The rest of the request is skipped. Only the leader knows; see `#skipAfterTransaction`. */
+  #hasFailedTransaction = false;
 
   /** Starts within the writer's open transaction. It empties `keptWrites`, and lists its own. */
   constructor(
@@ -212,10 +222,12 @@ export class Session {
   /** Executes the request, or all steps of an interactive transaction. */
   runAll(steps: readonly ParsedCommand[], render: number): SessionResult {
     const { idempotency } = this.#options.command;
+    // Only rows have times, and the entry holds the stored results of a request that returns rows.
+    const format = (idempotency?.render ?? render) | (render & renderBits.times);
     let result = noResults;
     for (const step of steps) {
       // The client of an interactive transaction has seen its results already.
-      result = this.run(step, this.#isInteractive ? 0 : (idempotency?.render ?? render));
+      result = this.run(step, this.#isInteractive ? 0 : format);
       if (result.ending !== 'finished') return result;
     }
     return this.#isInteractive ? noResults : result;
@@ -244,7 +256,8 @@ export class Session {
         break;
       }
       const hadLevels = this.#savepoints.hasUserLevels;
-      cost = costOf(meter, single, cost);
+      const isSkipped = this.#hasFailedTransaction;
+      cost = isSkipped ? undefined : costOf(meter, single, cost);
       if (single.isUnlogged === true) {
         const outcome = this.#runRead(single, render);
         addOutcome(cost, outcome);
@@ -261,17 +274,20 @@ export class Session {
       if (single.parsed?.access === 'write') this.#runner.totalChanges += outcome.rowsAffected;
       counters = countersAfter(counters, single, outcome);
       if (render !== 0 && (outcome.code !== '' || single.last)) {
-        texts.push(resultOf(single, outcome, counters, render));
+        texts.push(isSkipped ? this.#notRun(render) : resultOf(single, outcome, counters, render));
       }
       if (outcome.code === '') continue;
-      failure = truncateMessage(outcome.message ?? '', 1);
-      this.#maybeRecord(single, outcome, failure);
+      if (!isSkipped) {
+        failure = truncateMessage(outcome.message ?? '', 1);
+        this.#maybeRecord(single, outcome, failure);
+      }
       if (!this.#transactions.open) ending = 'rolled-back';
       if (ending !== 'finished' || this.#savepoints.undoAtomic()) break;
       nextText = at - single.at + Math.max(1, single.cached.statements.length);
+      if (hadLevels && !isSkipped) this.#skipAfterTransaction(statements, nextText);
       const rolledBack = hadLevels && !this.#savepoints.hasUserLevels;
       if (this.#mustStop(command, statements.slice(at, nextText), rolledBack)) {
-        const text = formatErrorResult(render, notRunMessage, false);
+        const text = this.#notRun(render);
         for (const { last } of statements.slice(nextText))
           if (last && render !== 0) texts.push(text);
         break;
@@ -311,11 +327,12 @@ export class Session {
     this.#runner.resetPragmas();
     // A failure usually is why COMMIT was never reached, and some clients show only this error.
     const cause = failure === undefined ? '' : `${failure}; `;
+    const reason = this.#hasFailedTransaction ? failedTransactionMessage : commitError?.message;
     const failedStatus = this.#options.command.transaction ? 'rolled-back' : 'failed';
     return {
       // As in rqlite, a failed COMMIT replaces the results.
       results: commitError === foreignKeyError ? '' : texts.join(','),
-      error: commitError === undefined ? '' : cause + commitError.message,
+      error: reason === undefined ? '' : cause + reason,
       status: failure === undefined && commitError === undefined ? 'succeeded' : failedStatus,
     };
   }
@@ -325,6 +342,23 @@ export class Session {
     if (bulk === undefined || at > 0) return false;
     this.#runner.resetResultLimit();
     return bulk.isReached(texts);
+  }
+
+  /**
+   * After a failure in the user's transaction, records the later statements as ones that cannot be
+   * prepared. Every node then skips them, COMMIT included, and so rolls the transaction back.
+   */
+  #skipAfterTransaction(statements: readonly SingleStatement[], from: number): void {
+    const { command, isReplay, failures } = this.#options;
+    if (isReplay || command.endsWithFailedTransaction !== true) return;
+    this.#hasFailedTransaction = true;
+    for (const { at, number } of statements.slice(from))
+      if (at === 0) failures.set(number, skipped);
+  }
+
+  #notRun(render: number): string {
+    const message = this.#hasFailedTransaction ? skippedMessage : notRunMessage;
+    return formatErrorResult(render, message, false);
   }
 
   /** Records a failure that other nodes cannot, or need not, find by running the statement. */

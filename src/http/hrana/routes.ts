@@ -132,7 +132,8 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
   // The cluster's defaults have a route of their own, and not a parameter of `/v3/pipeline`. An
   // older node would ignore that parameter and turn foreign keys on, so that a DELETE could
   // cascade.
-  app.post('/db/pipeline', { config, schema: shellSchema }, async ({ body }, reply) => {
+  const shellRoute = { config: { ...config, runsSql: true }, schema: shellSchema };
+  app.post('/db/pipeline', shellRoute, async ({ body }, reply) => {
     const { baton = null } = body;
     const requests = await converted(reply, requestsFrom(body.requests));
     const opening = { baton, mayBeExpired: false, defaults: 'cluster' } as const;

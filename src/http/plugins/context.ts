@@ -45,6 +45,8 @@ declare module 'fastify' {
     readonly permissionsOptional?: boolean;
     /** The route can change data or the cluster, so its errors report `applied`. */
     readonly mutates?: boolean;
+    /** A route under `/db` that runs SQL. It refuses unknown names and values in its query. */
+    readonly runsSql?: boolean;
     /** The handler reads `request.raw` itself, and the body size limit does not apply. */
     readonly streamsBody?: boolean;
     /** Describes a body that the handler parses itself, in place of `schema.body`. */

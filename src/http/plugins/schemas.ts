@@ -12,6 +12,7 @@ import { ajvOptions, explainMismatch } from '#base/json/schema.ts';
 import { checkStrictJson } from '#base/json/strict-json.ts';
 import { jsonDepthMax } from '#base/limits.ts';
 import {
+  checkedQuery,
   explainQueryMismatch,
   parametersFrom,
   parseQuery,
@@ -46,8 +47,7 @@ export const registerSchemas = (app: FastifyInstance): void => {
     route.schema = { querystring: noParameters, ...route.schema };
   });
   app.addHook('preValidation', (request, _reply, done) => {
-    if (hasQuery(request))
-      request.query = parseQuery(request.url.slice(request.state.path.length + 1));
+    if (hasQuery(request)) request.query = queryOf(request);
     if (request.state.takesJson) callBack(() => replaceBody(request), done);
     else done();
   });
@@ -55,6 +55,11 @@ export const registerSchemas = (app: FastifyInstance): void => {
     if (hasQuery(request)) request.state.parameters = parametersFrom(request.query as Query);
     done();
   });
+};
+
+const queryOf = ({ url, state, server }: FastifyRequest): Query => {
+  const query = parseQuery(url.slice(state.path.length + 1));
+  return server.services.rqliteHabits ? query : checkedQuery(query, state.config.runsSql === true);
 };
 
 const replaceBody = (request: FastifyRequest): Awaitable<void> =>

@@ -52,6 +52,7 @@ export const dbRoutes: FastifyPluginAsyncTypebox = async (app) => {
     config: {
       permissions: ['execute'],
       mutates: true,
+      runsSql: true,
       rawBody: statementsOrTextBody,
       errors: [...dataErrors, ...writeErrors],
     },
@@ -84,7 +85,12 @@ export const dbRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: ['GET', 'POST'],
     url: '/db/query',
-    config: { permissions: ['query'], rawBody: statementsOrTextBody, errors: dataErrors },
+    config: {
+      permissions: ['query'],
+      runsSql: true,
+      rawBody: statementsOrTextBody,
+      errors: dataErrors,
+    },
     schema: {
       summary: 'Runs reads at the requested consistency level.',
       querystring: querySchema(
@@ -110,6 +116,7 @@ export const dbRoutes: FastifyPluginAsyncTypebox = async (app) => {
     config: {
       permissions: ['query', 'execute'],
       mutates: true,
+      runsSql: true,
       rawBody: statementsBody,
       errors: [...dataErrors, ...writeErrors],
     },

@@ -42,6 +42,7 @@ export const loadRoutes: FastifyPluginAsyncTypebox = async (app) => {
     config: {
       permissions: ['load'],
       mutates: true,
+      runsSql: true,
       streamsBody: true,
       rawBody: fileBody,
       errors: [...fileLoadErrors, 'key_reused', 'schema_changed'],

@@ -40,8 +40,15 @@ const emptyRequest: Sql = { texts: [], statements: [] };
 type Parsed = Sql | BodyFault;
 
 export const parseJsonBody = (request: FastifyRequest): Parsed | Promise<Parsed> => {
-  const { bodies, memory } = request.server.services;
-  const parsing = statementsFromJson(bodyOf(request), bodies.bytesMax, memory.valuesMax);
+  const { bodies, memory, rqliteHabits } = request.server.services;
+  const unstated = rqliteHabits ? 'blob' : 'refused';
+  const hexStrings = request.state.parameters.rawValues ? 'text' : unstated;
+  const parsing = statementsFromJson(
+    bodyOf(request),
+    bodies.bytesMax,
+    memory.valuesMax,
+    hexStrings,
+  );
   return inSlices(request.state.user, parsing);
 };
 

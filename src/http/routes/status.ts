@@ -141,6 +141,7 @@ const withHttpStatus = (
     auth: 'enabled',
     tls: { enabled: 'true' },
     ...allowedOrigins(services),
+    ...(services.rqliteHabits && { loosened_by: 'compat.rqlite' }),
     queue: queueStatus(services.queue, isAdmin),
   };
   const { archive } = nodeStatus;

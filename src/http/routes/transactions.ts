@@ -37,7 +37,12 @@ export const transactionRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: 'POST',
     url: '/db/transaction',
-    config: { permissions: ['transaction', 'query', 'execute'], mutates: true, errors: stepErrors },
+    config: {
+      permissions: ['transaction', 'query', 'execute'],
+      runsSql: true,
+      mutates: true,
+      errors: stepErrors,
+    },
     schema: {
       summary: 'Opens an interactive transaction.',
       querystring: querySchema('pretty', 'timeout', 'redirect'),
@@ -49,7 +54,7 @@ export const transactionRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: 'POST',
     url: '/db/transaction/read-only',
-    config: { permissions: ['query'], errors: stepErrors },
+    config: { permissions: ['query'], runsSql: true, errors: stepErrors },
     schema: {
       summary: 'Opens a transaction that reads from one snapshot, and does not hold the writer.',
       querystring: querySchema(
@@ -71,6 +76,7 @@ export const transactionRoutes: FastifyPluginAsyncTypebox = async (app) => {
     url: '/db/transaction/:id',
     config: {
       permissions,
+      runsSql: true,
       mutates: true,
       rawBody: statementsBody,
       errors: [...stepErrors, 'statement_too_expensive'],
@@ -91,7 +97,7 @@ export const transactionRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({
     method: 'DELETE',
     url: '/db/transaction/:id',
-    config: { permissions, mutates: true, errors: stepErrors },
+    config: { permissions, runsSql: true, mutates: true, errors: stepErrors },
     schema: {
       summary: 'Rolls a transaction back.',
       params,
@@ -110,6 +116,7 @@ export const transactionRoutes: FastifyPluginAsyncTypebox = async (app) => {
     url: '/db/transaction/:id/commit',
     config: {
       permissions,
+      runsSql: true,
       mutates: true,
       errors: [...stepErrors, 'statement_too_expensive', 'key_reused', 'disk_full'],
     },

@@ -106,6 +106,8 @@ export interface RequestOptions {
   readonly redirect: boolean;
   /** Replaces `compat.doubleQuotedStrings`. */
   readonly doubleQuotedStrings?: boolean | undefined;
+  /** See rqlite-habits.ts. It is not forwarded. */
+  readonly rqliteHabits?: boolean;
 }
 
 export const defaultOptions: RequestOptions = {

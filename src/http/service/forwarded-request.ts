@@ -6,6 +6,7 @@ import { unreachable } from '#base/invariant.ts';
 import type { Sql, Value } from '#protocol/command.ts';
 import { type ForwardRequest, holderOf, type Level } from '#protocol/forward.ts';
 import { decodeLoadStep, encodeLoadStep } from '#protocol/load-step.ts';
+import { requestedRenderBits } from '#protocol/outcome.ts';
 import {
   claimOf,
   continuedId,
@@ -39,7 +40,7 @@ export const messageOf = (
     foreignKeys: 'foreignKeys' in request ? request.foreignKeys : undefined,
     guardsReplace: 'guardsReplace' in request ? request.guardsReplace : undefined,
     doubleQuotedStrings: options.doubleQuotedStrings,
-    render: options.render,
+    render: options.render & requestedRenderBits,
     level,
     user: caller.user,
     tokenId: caller.tokenId,

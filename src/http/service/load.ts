@@ -140,7 +140,11 @@ const runText = async (
     const statements = [{ text: 0, positional: [], named: [] }];
     const render = renderBits.wanted | (timings ? renderBits.timings : 0);
     const request = { kind: 'load', texts: [text], statements } as const;
-    const result = await data.run(caller, request, { ...stepOptions, render });
+    const result = await data.run(caller, request, {
+      ...stepOptions,
+      render,
+      doubleQuotedStrings: true,
+    });
     // The text is known to be complete. If a statement failed, that says why COMMIT was not
     // reached.
     const hasFailed = Buffer.from(result.json.subarray(0, 9)).toString() === '{"error":';

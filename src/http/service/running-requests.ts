@@ -9,6 +9,7 @@ import { tokensOf } from '#db/sql/tokenizer.ts';
 import type { Backend, RunningQuery } from '#http/backend.ts';
 import { accessCheckMs, listedRequestsMax } from '#http/limits.ts';
 import { noMemoryError } from '#http/memory-account.ts';
+import type { DoubleQuotedStrings } from '#protocol/authorization.ts';
 import type { JobSignal } from '#protocol/backend.ts';
 import { type Holder, holderOf } from '#protocol/forward.ts';
 import { Principal } from '#security/auth/principal.ts';
@@ -21,6 +22,7 @@ import {
   type RestOfResult,
   type SqlRequest,
 } from './data-request.ts';
+import { withRqliteHabits } from './rqlite-habits.ts';
 
 /** The result of an attempt to kill a request. */
 export type KillResult = 'killed' | 'unknown' | 'proposed' | 'forwarded';
@@ -215,8 +217,10 @@ export interface RunningRequestsOptions {
   readonly nowMs: () => number;
   /** The threshold of the slow request log; 0 disables it. */
   readonly slowMs: number;
-  /** Whether `"text"` may be a string literal, unless a request has its own option. */
-  readonly doubleQuotedStrings: boolean;
+  /** Where `"text"` is a string literal, unless a request has its own option. */
+  readonly doubleQuotedStrings: DoubleQuotedStrings;
+  /** `compat.rqlite`; off unless given. */
+  readonly rqliteHabits?: boolean | undefined;
   readonly onSlow: (slow: SlowRequest) => void;
 }
 
@@ -240,8 +244,10 @@ export class RunningRequests {
   }
 
   /** Admits a request, and tracks it until it ends. @throws CodedError */
-  admit(caller: Caller, request: DataRequest, options: RequestOptions): RunningRequest {
-    const running = new RunningRequest(caller, request, options, this.#options.nowMs);
+  admit(caller: Caller, request: DataRequest, given: RequestOptions): RunningRequest {
+    const { rqliteHabits, doubleQuotedStrings, nowMs } = this.#options;
+    const options = rqliteHabits === true ? withRqliteHabits(given, doubleQuotedStrings) : given;
+    const running = new RunningRequest(caller, request, options, nowMs);
     running.checkAccess();
     if ('texts' in request) this.#checkSize(caller, request);
     const slot = this.#running.put(running);
@@ -340,7 +346,7 @@ export class RunningRequests {
       user: caller.user,
       address: caller.address,
       kind: request.kind,
-      text: redactSql(sql?.texts[0] ?? '', doubleQuotedStrings),
+      text: redactSql(sql?.texts[0] ?? '', doubleQuotedStrings !== false),
       statements: sql?.statements.length ?? 0,
       ms: Math.round(elapsedMs),
     };

@@ -12,7 +12,7 @@ import { encodeCommandSliced } from '#protocol/command-codec.ts';
 import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { indexOfMark } from '#protocol/mark.ts';
-import { renderBits } from '#protocol/outcome.ts';
+import { renderBits, requestedRenderBits } from '#protocol/outcome.ts';
 import type { Sliced } from '#protocol/sliced.ts';
 import type { WriteReply } from '#protocol/write-request.ts';
 import type { WriteTimeouts } from '#replication/write-path.ts';
@@ -22,6 +22,7 @@ import type { Caller } from './caller.ts';
 import {
   accepted,
   type DataResult,
+  isHrana,
   resultOf,
   SchemaChanged,
   type SqlRequest,
@@ -46,7 +47,13 @@ export const write = async (
     request.mark === undefined ? undefined : indexOfMark(request.mark, backend.view.history);
   const idempotency =
     key === undefined ? undefined : await inSlices(caller.user, idempotencyOf(running, key, since));
-  const encoding = commandOf(caller, sql, request, idempotency);
+  const encoding = commandOf(
+    caller,
+    sql,
+    request,
+    idempotency,
+    mustEndWithFailedTransaction(running),
+  );
   const command = encoding instanceof Promise ? await encoding : encoding;
   // The writer is about to need the memory that encoding a long script has left behind.
   if (request.kind === 'load' && sql.statements.length > loadRequestStatementsMax) releaseMemory();
@@ -80,6 +87,12 @@ export const write = async (
   const vacuumed = await vacuum(backend, caller, result);
   recorder.recordVacuum(caller.user, running.elapsedMs - vacuumStartedMs);
   return vacuumed;
+};
+
+/** A failure ends an atomic request or a single text anyway. libSQL's batches have conditions. */
+const mustEndWithFailedTransaction = ({ request, options }: RunningSql): true | undefined => {
+  const runsOn = request.transaction !== true && request.statements.length > 1;
+  return (runsOn && !isHrana(options) && options.rqliteHabits !== true) || undefined;
 };
 
 /** VACUUM replaces the database file, so it is an entry of its own, after the request's. */
@@ -138,6 +151,7 @@ export const commandOf = (
   sql: Pick<AuthorizedSql, 'texts' | 'statements' | 'schemaIndex' | 'access'>,
   { transaction = false, foreignKeys }: Pick<SqlRequest, 'transaction' | 'foreignKeys'>,
   idempotency?: Idempotency,
+  endsWithFailedTransaction?: true,
 ): Buffer | Promise<Buffer> => {
   const { user, requestId } = caller;
   const { credentialId, clientAddress } = originOf(caller);
@@ -153,6 +167,7 @@ export const commandOf = (
       transaction,
       foreignKeys,
       idempotency,
+      endsWithFailedTransaction,
       credentialId,
       clientAddress,
     }),
@@ -229,7 +244,7 @@ function* idempotencyOf(
   since: number | undefined,
 ): Sliced<Idempotency> {
   const { kind, texts, statements, transaction = false } = request;
-  const render = options.render & ~renderBits.timings;
+  const render = options.render & requestedRenderBits & ~renderBits.timings;
   const command = yield* encodeCommandSliced({
     texts,
     statements,

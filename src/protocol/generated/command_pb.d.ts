@@ -58,6 +58,7 @@ export interface Command {
   foreignKeys?: boolean;
   credentialId?: string;
   clientAddress?: string;
+  endsWithFailedTransaction?: boolean;
 }
 
 export declare const CommandSchema: Schema<Command>;

@@ -160,6 +160,11 @@ const descriptor = {
          "oneof": [
           "clientAddress"
          ]
+        },
+        "_endsWithFailedTransaction": {
+         "oneof": [
+          "endsWithFailedTransaction"
+         ]
         }
        },
        "fields": {
@@ -222,6 +227,14 @@ const descriptor = {
          "type": "string",
          "id": 13,
          "protoName": "client_address",
+         "options": {
+          "proto3_optional": true
+         }
+        },
+        "endsWithFailedTransaction": {
+         "type": "bool",
+         "id": 16,
+         "protoName": "ends_with_failed_transaction",
          "options": {
           "proto3_optional": true
          }

@@ -128,6 +128,7 @@ export interface Command {
   foreignKeys?: boolean;
   credentialId?: string;
   clientAddress?: string;
+  endsWithFailedTransaction?: boolean;
 }
 
 export interface Maintenance {

@@ -84,6 +84,8 @@ const openApiServer = async (
   const nowMs = (): number => systemClock.monotonicMs();
   const { config } = start;
   const { http, db, compat } = config;
+  const doubleQuotedStrings =
+    'compat.doubleQuotedStrings' in config.givenTexts ? compat.doubleQuotedStrings : 'in-rows';
   fitCollectionsToBudget(config.node.memoryBytes / apiServerCount(config, availableParallelism()));
   limitChains(config.tls.chainBytes);
   const httpsFiles = await openHttpsFiles(http, host, systemClock);
@@ -101,7 +103,7 @@ const openApiServer = async (
   });
   const readers = new ReaderPool({
     directory: config.node.data,
-    doubleQuotedStrings: compat.doubleQuotedStrings,
+    doubleQuotedStrings,
     residentBytesMax: db.readMemoryBytes,
     tempBytesMax: db.readTempBytes,
     readersMax: db.readers,
@@ -160,7 +162,7 @@ const openApiServer = async (
     firstSequence: BigInt(systemClock.wallMs()) * 1_000_000n + BigInt(randomInt(1_000_000)),
     slowMs: db.slowStatementMs,
     rqliteHabits: compat.rqlite,
-    doubleQuotedStrings: compat.doubleQuotedStrings,
+    doubleQuotedStrings,
     onSlow: (slow) => log.warn({ ...slow }, 'slow request'),
     onQueueFailure: (failure) => log.warn({ ...failure }, 'a queued write failed'),
     audit: {

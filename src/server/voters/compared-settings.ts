@@ -46,6 +46,12 @@ export const comparedConfig = (
         const digest = digestOf(origin + pathname, cluster);
         return { key, value: digest, text: digest };
       }
+      if (key === 'compat.doubleQuotedStrings') {
+        // Not set is not the same as false. The key is one that 1.7, whose default was true, does
+        // not report, so that a rolling upgrade raises no alarm.
+        const given = givenTexts[key] ?? 'not set';
+        return { key: `the setting ${key}`, value: given, text: given };
+      }
       const value = JSON.stringify(convert(text, { key, directory: '/' }) ?? null);
       return { key, value: bounded(value, cluster), text: bounded(text, cluster) };
     });

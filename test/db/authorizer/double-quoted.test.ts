@@ -4,7 +4,7 @@ import { type TestContext, test } from 'node:test';
 import { singleQuotedSchema } from '#db/authorizer/double-quoted.ts';
 import type { Reader } from '#db/reader/sqlite-reader.ts';
 import type { Writer } from '#db/writer/writer.ts';
-import type { AuthorizationResult } from '#protocol/authorization.ts';
+import type { AuthorizationResult, DoubleQuotedStrings } from '#protocol/authorization.ts';
 import { executeJson, readerIn, temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 const setUp = (t: TestContext): { readonly reader: Reader; readonly writer: Writer } => {
@@ -17,7 +17,7 @@ const setUp = (t: TestContext): { readonly reader: Reader; readonly writer: Writ
 const authorize = (
   reader: Reader,
   text: string,
-  doubleQuotedStrings = true,
+  doubleQuotedStrings: DoubleQuotedStrings = true,
 ): AuthorizationResult => {
   const [authorization] = reader.authorize({ texts: [text], doubleQuotedStrings }).authorizations;
   assert.ok(authorization);
@@ -131,4 +131,30 @@ test('a stored schema gets single quotes, even beside an invalid view', () => {
     singleQuotedSchema([invalid, ...schema]),
     schema.map((object) => ({ ...object, sql: object.sql.replace('"text"', "'text'") })),
   );
+});
+
+test('by default only the rows of an INSERT have strings', (t) => {
+  const { reader } = setUp(t);
+  // Each "s" is a string, and each "zz" an error.
+  for (const text of [
+    'INSERT INTO "t"("a", "b") VALUES ("s", upper("s") || "s"), ((SELECT "x" FROM u), "s")',
+    'WITH c(x) AS (VALUES (1)) REPLACE INTO t VALUES ("s" IN "c", "s" IN ("s")) RETURNING "a"',
+    'CREATE TRIGGER g AFTER DELETE ON t BEGIN INSERT INTO u VALUES ("s"); SELECT "x" FROM u; END',
+  ]) {
+    const result = authorize(reader, text, 'in-rows');
+    assert.equal(result.kind === 'allowed' && result.instead, text.replaceAll('"s"', "'s'"));
+  }
+  for (const text of [
+    'INSERT INTO t VALUES ("s", (SELECT max("zz") FROM u))',
+    'INSERT INTO t VALUES ("s", 1) RETURNING ("zz")',
+    'INSERT INTO t(rowid, a) VALUES (1, "s") ON CONFLICT DO UPDATE SET (a, b) = ("zz", 1)',
+    'INSERT INTO t VALUES ("s", 1) UNION SELECT ("zz"), 1 FROM u',
+    'INSERT INTO t SELECT "zz", 1 FROM u',
+    'UPDATE t SET a = "zz"',
+    'CREATE INDEX i ON t("zz")',
+    'CREATE TABLE n(a CHECK ("zz" > 0))',
+  ]) {
+    const result = authorize(reader, text, 'in-rows');
+    assert.match(result.kind === 'error' ? result.message : '', /no such column: "zz"/, text);
+  }
 });

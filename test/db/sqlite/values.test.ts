@@ -163,15 +163,17 @@ const declaredTimes: readonly (readonly [stored: string, shown: string])[] = [
 ];
 
 for (const type of ['date', 'datetime', 'timestamp']) {
-  test(`a column declared ${type} shows dates and times in RFC 3339, other text as it is`, (t) => {
+  test(`a column declared ${type} shows values as stored, or on request times in RFC 3339`, (t) => {
     const values = declaredTimes.map(([stored]) => `(${stored})`).join(',');
     const db = openWith(t, [`CREATE TABLE t(d ${type})`, `INSERT INTO t VALUES${values}`]);
-    const expected = declaredTimes.map(([, text]) => `[${text}]`).join(',');
-    assertResult(
-      db,
-      'SELECT d FROM t',
-      `{"columns":["d"],"types":["${type}"],"values":[${expected}]}`,
+    const resultOf = (texts: readonly string[]): string =>
+      `{"columns":["d"],"types":["${type}"],"values":[${texts.map((text) => `[${text}]`)}]}`;
+    const converted = declaredTimes.map(([, text]) => text);
+    assertResult(db, 'SELECT d FROM t', resultOf(converted), renderBits.times);
+    const unchanged = declaredTimes.map(([stored, text]) =>
+      /^(?:x'|NULL)/.test(stored) ? text : stored.replaceAll("'", '"'),
     );
+    assertResult(db, 'SELECT d FROM t', resultOf(unchanged));
   });
 }
 
@@ -184,7 +186,7 @@ test('with raw values no declared type changes a value', (t) => {
     db,
     'SELECT * FROM t',
     '{"columns":["d","n","b","s"],"types":["date","timestamp","boolean","text"],"values":[["2024-05-01",17,1,"QQ=="]]}',
-    renderBits.wanted | renderBits.rawValues,
+    renderBits.wanted | renderBits.rawValues | renderBits.times,
   );
 });
 

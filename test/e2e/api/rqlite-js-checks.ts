@@ -47,6 +47,11 @@ const checkTransactions = async (client: DataApiClient): Promise<void> => {
     );
   assert.equal((await insert(1, 2)).hasError(), false);
   assert.match(String((await insert(3, 1)).getFirstError()), /UNIQUE constraint failed: once\.n/);
+  await assert.rejects(
+    client.execute(['INSERT INTO once VALUES(3)'], { atomic: true }),
+    ({ response }: { response: { status: number; data: { error: string } } }) =>
+      response.status === 400 && /did you mean transaction/.test(response.data.error),
+  );
   const storedRows = await queryRows(client, 'SELECT n FROM once ORDER BY n', 'linearizable');
   assert.deepEqual(storedRows, [{ n: 1 }, { n: 2 }]);
 };
@@ -60,14 +65,17 @@ const checkErrors = async (client: DataApiClient): Promise<void> => {
 const checkBlobs = async (client: DataApiClient): Promise<void> => {
   const bytes = Buffer.from(Array.from({ length: 256 }, (_none, at) => at));
   await write(client, 'CREATE TABLE blobs (b BLOB)');
-  await write(
-    client,
-    'INSERT INTO blobs VALUES(?), (?)',
-    [...bytes],
-    `x'${bytes.toString('hex')}'`,
-  );
+  await write(client, 'INSERT INTO blobs VALUES(?), (unhex(?))', [...bytes], bytes.toString('hex'));
+  await assert.rejects(client.execute([['INSERT INTO blobs VALUES(?)', "x'00'"]]), /400/);
   const row = { kind: 'blob', b: bytes.toString('base64') };
   assert.deepEqual(await queryRows(client, 'SELECT typeof(b) AS kind, b FROM blobs'), [row, row]);
+};
+
+const checkTimes = async (client: DataApiClient): Promise<void> => {
+  const at = '2026-03-01 10:00:00';
+  await write(client, 'CREATE TABLE times (at TIMESTAMP)');
+  await write(client, 'INSERT INTO times VALUES(?)', at);
+  assert.deepEqual(await queryRows(client, [['SELECT at FROM times WHERE at = ?', at]]), [{ at }]);
 };
 
 /** The client parses numbers as doubles. Above 2^53 it needs text or a streamed response. */
@@ -102,6 +110,7 @@ export const rqliteJsChecks = {
   'applies a transaction atomically': checkTransactions,
   'reports SQLite errors': checkErrors,
   'round-trips a BLOB': checkBlobs,
+  'round-trips a TIMESTAMP': checkTimes,
   'round-trips 64-bit integers': checkIntegers,
   'follows a 301 to the leader, with body and password': checkRedirects,
 };

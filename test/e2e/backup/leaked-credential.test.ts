@@ -146,7 +146,7 @@ test('AUD-11 by the guide, a thief is found, locked out and undone', requires('j
     [0, '/db/execute', ['UPDATE orders SET cents = 0 WHERE id <= 100']],
     [1, '/v2/pipeline', pipelineOf('BEGIN', 'DELETE FROM customer WHERE id = 1', 'COMMIT')],
     [2, '/db/execute?queue&wait', ["INSERT INTO customer VALUES (9, 'eve')"]],
-    [1, '/db/query', [`SELECT "id" FROM customer WHERE name IN ('ada', "cy")`]],
+    [1, '/db/query', [`SELECT "id" FROM customer WHERE name IN ('ada', 'cy')`]],
   ] as const) {
     assert.doesNotMatch((await thief(stolen, at, route, body)).text, /error/);
     await application.writeMore();

@@ -129,18 +129,11 @@ test('15,607 rows in 11 tables: counts and ten joins are equal on all nodes and 
     for (const sql of joins) {
       const path = `/db/query?level=none&q=${encodeURIComponent(sql)}`;
       const outcome = await retryDuringElection(() => cluster.request(at, path));
-      const { results } = outcome.json as { results: { types: string[]; values: unknown[][] }[] };
+      const { results } = outcome.json as { results: { values: unknown[][] }[] };
       const [result] = results;
       const expected = database.prepare(sql).all().map(Object.values);
-      // As in rqlite, a DATETIME column is returned in RFC 3339 format.
-      const dates = (result?.types ?? []).map((type) => type === 'datetime');
-      const expectedValues = expected.map((row) =>
-        row.map((value, column) =>
-          dates[column] === true ? `${String(value).replace(' ', 'T')}Z` : value,
-        ),
-      );
-      assert.deepEqual(result?.values, expectedValues, sql);
-      assert.ok(expectedValues.length > 0, sql);
+      assert.deepEqual(result?.values, expected, sql);
+      assert.ok(expected.length > 0, sql);
     }
   }
 });

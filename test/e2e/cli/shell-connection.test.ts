@@ -202,7 +202,7 @@ test('read levels, the values of JSON and large results are those of /db/query',
   };
   const first = await lastIndex();
   const typed = await shell('.consistency strong', '.mode json', 'SELECT * FROM typed');
-  assert.equal(typed.stdout, '[{"a":true,"b":"2020-01-02T00:00:00Z","c":"AP8="}]\n');
+  assert.equal(typed.stdout, '[{"a":true,"b":"2020-01-02","c":"AP8="}]\n');
   assert.ok((await lastIndex()) >= first + 2, 'a strong read goes through the log');
   const large = await shell(
     'WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 50000) SELECT i FROM n',

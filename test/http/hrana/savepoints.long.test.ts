@@ -36,7 +36,7 @@ test('the work for a savepoint does not grow with those before it', async (conte
 });
 
 test('after any DDL and savepoints, the authorizer has the schema that SQLite has', async (context) => {
-  const server = await openTestApiServer(context);
+  const server = await openTestApiServer(context, { apiServer: { doubleQuotedStrings: true } });
   const post = async (path: string, texts: readonly string[] = []) => {
     const { text } = await server.send('POST', path, {
       user: 'admin',

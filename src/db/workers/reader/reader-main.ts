@@ -16,6 +16,7 @@ import { type ReadChunk, ReaderConnections } from '#db/reader/reader-connections
 import type { ContentHash, ReaderRows } from '#db/reader/reply-schemas.ts';
 import type { ReadRequest, SchemaEvents } from '#db/reader/sqlite-reader.ts';
 import { sqlErrorFrom } from '#db/sqlite/connection.ts';
+import type { DoubleQuotedStrings } from '#protocol/authorization.ts';
 import type { ChangesRange } from '#protocol/changes.ts';
 import type { Sql } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
@@ -31,7 +32,7 @@ import { JobRunner } from './job-runner.ts';
 export interface ReaderStart {
   readonly directory: string;
   /** `compat.doubleQuotedStrings`. */
-  readonly doubleQuotedStrings?: boolean;
+  readonly doubleQuotedStrings?: DoubleQuotedStrings;
   /** Load the schema for the authorizer at once, instead of when a job needs it. */
   readonly loadsSchema?: boolean;
 }
@@ -66,7 +67,7 @@ export interface ReaderEvents extends SchemaEvents {
 let connections: ReaderConnections | undefined;
 let changes: ChangeReader | undefined;
 let directory = '';
-let doubleQuotedStrings = false;
+let doubleQuotedStrings: DoubleQuotedStrings = false;
 const fastStatements = new FastStatements();
 
 /** The user of the previous job, if its reply may stay buffered. */

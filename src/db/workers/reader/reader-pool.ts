@@ -18,7 +18,11 @@ import {
 } from '#base/limits.ts';
 import type { Logger } from '#base/telemetry/logger.ts';
 import type { ReaderRows } from '#db/reader/reply-schemas.ts';
-import type { AuthorizeReply, AuthorizeRequest } from '#protocol/authorization.ts';
+import type {
+  AuthorizeReply,
+  AuthorizeRequest,
+  DoubleQuotedStrings,
+} from '#protocol/authorization.ts';
 import type { BackendRefusal, JobSignal, ReaderJob } from '#protocol/backend.ts';
 import type { ChangesPage, ChangesRange } from '#protocol/changes.ts';
 import { refused } from '#protocol/write-request.ts';
@@ -87,7 +91,7 @@ export interface ReaderPoolOptions {
   /** The node's data directory. */
   readonly directory: string;
   /** `compat.doubleQuotedStrings`; off unless given. */
-  readonly doubleQuotedStrings?: boolean;
+  readonly doubleQuotedStrings?: DoubleQuotedStrings;
   /** `db.readers`: once this many readers are busy, a user who has one gets no second for reads. */
   readonly readersMax: number;
   /** The most reader processes, busy or not, that the memory budget allows. */

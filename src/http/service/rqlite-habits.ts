@@ -1,0 +1,24 @@
+// What `compat.rqlite` changes in how a data request runs. Each API server applies its own setting,
+// so that of the leader also covers what a follower of an earlier release forwards.
+
+import type { DoubleQuotedStrings } from '#protocol/authorization.ts';
+import { renderBits } from '#protocol/outcome.ts';
+import { isHrana, type RequestOptions } from './data-request.ts';
+
+/**
+ * Leaves the requests of libSQL's protocol, and so those of the shell, as they are.
+ *
+ * @param setting `compat.doubleQuotedStrings`, which wins if the operator has set it
+ */
+export const withRqliteHabits = (
+  options: RequestOptions,
+  setting: DoubleQuotedStrings,
+): RequestOptions =>
+  isHrana(options)
+    ? options
+    : {
+        ...options,
+        render: options.render | renderBits.times,
+        doubleQuotedStrings: options.doubleQuotedStrings ?? setting !== false,
+        rqliteHabits: true,
+      };

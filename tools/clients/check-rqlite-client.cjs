@@ -5,6 +5,7 @@ const assert = require('node:assert/strict');
 const { Client, QueryError } = require('rqlite-client');
 
 const url = process.argv[2] ?? '';
+const hasHabits = process.env['COMPAT_RQLITE'] !== undefined;
 const client = new Client(url);
 const names = async () => {
   /** @type {{ name: string }[]} */
@@ -15,8 +16,9 @@ const names = async () => {
 const inserts = (...values) => values.map((name) => `INSERT INTO js_two(name) VALUES('${name}')`);
 
 const crud = async () => {
+  await client.exec('DROP TABLE IF EXISTS js_two');
   await client.exec(
-    'CREATE TABLE js_two (id INTEGER PRIMARY KEY, name TEXT UNIQUE, n INTEGER, b BLOB)',
+    'CREATE TABLE js_two (id INTEGER PRIMARY KEY, name TEXT UNIQUE, n INTEGER, b BLOB, at TIMESTAMP)',
   );
   const wrote = await client.exec("INSERT INTO js_two(name) VALUES('eve')");
   assert.deepEqual([wrote.last_insert_id, wrote.rows_affected], [1, 1]);
@@ -38,9 +40,10 @@ const transactions = async () => {
   await client.batch(inserts('bob', 'cy'), true, transactionUrl);
   assert.ok((await client.batch(inserts('undone', 'ada'), true, transactionUrl))[1] instanceof QueryError);
   assert.deepEqual(await names(), ["it's", 'ada', 'bob', 'cy']);
-  // The client sends `atomic`, which rqlite also ignores.
-  await client.batch(inserts('stays', 'ada'), true);
-  assert.equal((await names()).at(-1), 'stays');
+  // The client sends `atomic`, which rqlite ignores.
+  const atomic = client.batch(inserts('stays', 'ada'), true);
+  await (hasHabits ? atomic : assert.rejects(atomic, /^Error: 400/));
+  assert.equal((await names()).at(-1), hasHabits ? 'stays' : 'cy');
 };
 
 const errors = async () => {
@@ -54,6 +57,12 @@ const blobs = async () => {
   await client.exec("UPDATE js_two SET b = x'00ff27' WHERE id = 1");
   const [{ b }] = await client.query('SELECT b FROM js_two WHERE id = 1');
   assert.deepEqual([...Buffer.from(b, 'base64')], [0, 255, 39]);
+};
+
+const times = async () => {
+  await client.exec(['UPDATE js_two SET at = ? WHERE id = 1', '2026-03-01 10:00:00']);
+  const at = hasHabits ? '2026-03-01T10:00:00Z' : '2026-03-01 10:00:00';
+  assert.deepEqual(await client.query('SELECT at FROM js_two WHERE id = 1'), [{ at }]);
 };
 
 // The client parses numbers as doubles.
@@ -71,7 +80,7 @@ const redirects = () =>
 
 const run = async () => {
   assert.equal((await client.status()).store.raft.state, 'Follower');
-  for (const check of [crud, parameters, transactions, errors, blobs, integers, redirects]) {
+  for (const check of [crud, parameters, transactions, errors, blobs, times, integers, redirects]) {
     await check();
   }
 };

@@ -1,14 +1,16 @@
 """pyrqlite, unchanged, against a follower: argv has host, port, user and password."""
 
+import os
 import sys
+from datetime import datetime
 
 import pyrqlite.dbapi2 as dbapi
 
 host, port, user, password = sys.argv[1:5]
 
 
-def connect(secret):
-    return dbapi.connect(scheme="https", host=host, port=int(port), user=user, password=secret)
+def connect(secret, **options):
+    return dbapi.connect(scheme="https", host=host, port=int(port), user=user, password=secret, **options)
 
 
 def rows(sql, parameters=None):
@@ -27,7 +29,8 @@ def fails(asked, sql, reason):
 cursor = connect(password).cursor()
 
 # CRUD and parameters, which this client writes into the text itself.
-cursor.execute("CREATE TABLE py_one (id INTEGER PRIMARY KEY, name TEXT UNIQUE, n INTEGER, data BLOB)")
+cursor.execute("DROP TABLE IF EXISTS py_one")
+cursor.execute("CREATE TABLE py_one (id INTEGER PRIMARY KEY, name TEXT UNIQUE, n INTEGER, data BLOB, at TIMESTAMP)")
 assert cursor.execute("INSERT INTO py_one(name) VALUES(?)", ("eve",)).lastrowid == 1
 assert cursor.execute("INSERT INTO py_one(name) VALUES(:name)", {"name": "it's"}).lastrowid == 2
 assert cursor.execute("UPDATE py_one SET name = ? WHERE id = ?", ("ada", 1)).rowcount == 1
@@ -43,6 +46,14 @@ assert rows("SELECT name FROM py_one ORDER BY id") == [("ada",), ("bob",), ("žo
 every_byte = bytes(range(256))
 cursor.execute("UPDATE py_one SET data = ? WHERE id = 1", (every_byte,))
 assert rows("SELECT typeof(data), data FROM py_one WHERE id = 1") == [("blob", every_byte)]
+
+moment = datetime(2026, 3, 1, 10, 0, 0)
+cursor.execute("UPDATE py_one SET at = ? WHERE id = 1", (moment,))
+for options in ({}, {"detect_types": 1}):
+    try:
+        print("AT", options, [tuple(r) for r in connect(password, **options).cursor().execute("SELECT at FROM py_one WHERE id = 1").fetchall()])
+    except Exception as e:
+        print("AT", options, repr(e))
 
 for n in (-(2**63), 2**63 - 1):
     cursor.execute("UPDATE py_one SET n = ? WHERE id = 1", (n,))

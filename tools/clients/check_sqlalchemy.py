@@ -2,8 +2,9 @@
 
 import os
 import sys
+from datetime import datetime
 
-from sqlalchemy import BigInteger, Column, Integer, LargeBinary, MetaData, String, Table
+from sqlalchemy import TIMESTAMP, BigInteger, Column, Date, DateTime, Integer, LargeBinary, MetaData, String, Table
 from sqlalchemy import create_engine, delete, exc, func, insert, select, text, update
 from sqlalchemy.engine import URL
 
@@ -63,6 +64,18 @@ with engine.connect() as connection:
     connection.execute(insert(people).values(name="stays"))
     connection.rollback()
     assert connection.execute(select(func.count()).select_from(people)).scalar() == 4
+
+times = Table("alchemy_times", MetaData(), Column("stamp", TIMESTAMP), Column("at", DateTime), Column("day", Date))
+moment = datetime(2026, 3, 1, 10, 0, 0, 250000)
+with engine.begin() as connection:
+    times.drop(connection, checkfirst=True)
+    times.create(connection)
+    connection.execute(insert(times).values(stamp=moment, at=moment, day=moment.date()))
+    for c in times.c:
+        try:
+            print("AT", c, connection.execute(select(c)).all())
+        except Exception as e:
+            print("AT", c, repr(e))
 
 # A user with a list of tables.
 clerk = url.set(username="clerk", password=os.environ["CLERK_PASSWORD"])

@@ -2,11 +2,12 @@
 // published Python software on our own client. They are installed into a temporary directory, which
 // needs network access. A client is skipped if its toolchain is missing, and fails if its node does
 // not remain a follower. Our JavaScript client runs with each runtime and tool that it supports.
+// All run with default settings, and rqlite's clients then again with `compat.rqlite`.
 //
 //   node tools/clients/run.mjs [FIRST-PORT [CLIENT...]]
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { appendFileSync, cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { get } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -69,26 +70,29 @@ const applications = /** @type {const} */ ([
 ]);
 
 const node = await findNode();
-const up = spawn(
-  node,
-  [
-    join(root, 'src/cli/main.ts'),
-    'up',
-    '--data',
-    join(directory, 'cluster'),
-    '--port-base',
-    process.argv[2] ?? '24001',
-  ],
-  { stdio: ['ignore', 'pipe', 'inherit'] },
-);
-await new Promise((resolve, reject) => {
-  let output = '';
-  up.stdout.on('data', (chunk) => {
-    output += chunk;
-    if (output.includes('Ctrl-C stops everything')) resolve(undefined);
+
+/** Starts the cluster, and returns the function that stops it. */
+const startCluster = async () => {
+  const options = ['--data', join(directory, 'cluster'), '--port-base', process.argv[2] ?? '24001'];
+  const up = spawn(node, [join(root, 'src/cli/main.ts'), 'up', ...options], {
+    stdio: ['ignore', 'pipe', 'inherit'],
   });
-  up.once('exit', () => reject(new Error(`stockade up exited: ${output}`)));
-});
+  const exit = once(up, 'exit');
+  await new Promise((resolve, reject) => {
+    let output = '';
+    up.stdout.on('data', (chunk) => {
+      output += chunk;
+      if (output.includes('Ctrl-C stops everything')) resolve(undefined);
+    });
+    up.once('exit', () => reject(new Error(`stockade up exited: ${output}`)));
+  });
+  return async () => {
+    up.kill('SIGINT');
+    await exit;
+  };
+};
+
+let stopCluster = await startCluster();
 const cluster = JSON.parse(readFileSync(join(directory, 'cluster/cluster.json'), 'utf8'));
 const token = readFileSync(join(directory, 'cluster/application.token'), 'utf8').trim();
 const password = readFileSync(cluster.admin.passwordFile, 'utf8').trim();
@@ -122,6 +126,10 @@ const env = {
 };
 /** @type {Record<string, string>} */
 const outcomes = {};
+
+const rqliteClients = new Set(['pyrqlite', 'sqlalchemy-rqlite', 'gorqlite', 'rqlite-client']);
+/** @type {Map<keyof typeof versions, (url: URL) => Command>} */
+const rqliteChecks = new Map();
 
 /** @param {string} command */
 const isInstalled = (command) =>
@@ -165,13 +173,33 @@ const checkClient = async (name, installs, check) => {
     outcomes[name] = `failed: ${command} ${args.join(' ')}\n${stderr}`;
     return;
   }
+  if (rqliteClients.has(name)) rqliteChecks.set(name, check);
+  outcomes[name] = await runCheck(name, check, env);
+};
+
+/**
+ * Returns the outcome.
+ *
+ * @param {keyof typeof versions} name
+ * @param {(url: URL) => Command} check
+ * @param {NodeJS.ProcessEnv} env
+ */
+const runCheck = async (name, check, env) => {
   const { url, term } = await findFollower();
   const [command, ...args] = check(url);
   const { status } = spawnSync(command, args, { cwd: directory, env, stdio: 'inherit' });
   // Becoming leader would have changed the term.
-  if ((await fetchRaftStatus(url.origin)).term !== term)
-    outcomes[name] = 'failed: an election interrupted it';
-  else outcomes[name] = status === 0 ? `ok (${versions[name]})` : 'failed: see above';
+  if ((await fetchRaftStatus(url.origin)).term !== term) return 'failed: an election interrupted it';
+  return status === 0 ? `ok (${versions[name]})` : 'failed: see above';
+};
+
+const checkWithRqliteHabits = async () => {
+  await stopCluster();
+  for (const { config } of cluster.nodes) appendFileSync(config, '\ncompat.rqlite: true\n');
+  stopCluster = await startCluster();
+  const withHabits = { ...env, COMPAT_RQLITE: 'true' };
+  for (const [name, check] of rqliteChecks)
+    outcomes[`${name} with compat.rqlite`] = await runCheck(name, check, withHabits);
 };
 
 const checkPython = async () => {
@@ -354,7 +382,6 @@ const checkOwnClient = async () => {
   }
 };
 
-const upExit = once(up, 'exit');
 try {
   const checks = {
     python3: checkPython,
@@ -365,9 +392,9 @@ try {
     if (isInstalled(program)) await check();
     else outcomes[program] = `skipped: no ${program} here`;
   }
+  if (rqliteChecks.size > 0) await checkWithRqliteHabits();
 } finally {
-  up.kill('SIGINT');
-  await upExit;
+  await stopCluster();
   rmSync(directory, { recursive: true, force: true });
 }
 for (const [name, outcome] of Object.entries(outcomes))

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/rqlite/gorqlite"
 )
@@ -17,10 +18,12 @@ import (
 // Without this the client finds the leader and asks it: nothing would be forwarded.
 const stay = "?disableClusterDiscovery=true"
 
+var hasHabits = os.Getenv("COMPAT_RQLITE") != ""
+
 func main() {
 	conn, err := gorqlite.Open(os.Args[1] + stay)
 	check(err == nil, "open", err)
-	for _, part := range []func(*gorqlite.Connection){crud, levels, transactions, blobs, integers, failures} {
+	for _, part := range []func(*gorqlite.Connection){crud, levels, transactions, blobs, times, integers, failures} {
 		part(conn)
 	}
 	discovery()
@@ -60,7 +63,8 @@ func expect[T comparable](conn *gorqlite.Connection, wanted T, sql string, argum
 }
 
 func crud(conn *gorqlite.Connection) {
-	write(conn, "CREATE TABLE go_one (id INTEGER PRIMARY KEY, name TEXT UNIQUE, n INTEGER, b BLOB)")
+	write(conn, "DROP TABLE IF EXISTS go_one")
+	write(conn, "CREATE TABLE go_one (id INTEGER PRIMARY KEY, name TEXT UNIQUE, n INTEGER, b BLOB, at TIMESTAMP)")
 	wrote := write(conn, "INSERT INTO go_one(name) VALUES(?), (?)", "eve", "žofie's")
 	check(wrote.LastInsertID == 2 && wrote.RowsAffected == 2, "insert", wrote)
 	expect(conn, "žofie's", "SELECT name FROM go_one WHERE id = ?", 2)
@@ -95,13 +99,29 @@ func transactions(conn *gorqlite.Connection) {
 // The client sends a []byte as a text in base64, and does not decode what it reads.
 func blobs(conn *gorqlite.Connection) {
 	blob := []byte{0, 255, 39}
-	for _, argument := range []any{[]int{0, 255, 39}, fmt.Sprintf("x'%x'", blob)} {
+	arguments := []any{[]int{0, 255, 39}}
+	if hex := fmt.Sprintf("x'%x'", blob); hasHabits {
+		arguments = append(arguments, hex)
+	} else {
+		_, err := conn.QueryOneParameterized(gorqlite.ParameterizedStatement{Query: "SELECT ?", Arguments: []any{hex}})
+		says(err, "could be text or a BLOB")
+	}
+	for _, argument := range arguments {
 		write(conn, "UPDATE go_one SET b = ? WHERE id = 1", argument)
 		read, err := base64.StdEncoding.DecodeString(value[string](conn, "SELECT b FROM go_one WHERE id = 1"))
 		check(err == nil && bytes.Equal(read, blob), "blob", read)
 		expect(conn, "blob", "SELECT typeof(b) FROM go_one WHERE id = 1")
 	}
 	expect(conn, "text", "SELECT typeof(?)", blob)
+}
+
+func times(conn *gorqlite.Connection) {
+	moment := time.Date(2026, 3, 1, 10, 0, 0, 0, time.UTC)
+	for _, argument := range []any{moment, "2026-03-01 10:00:00", moment.Unix()} {
+		write(conn, "UPDATE go_one SET at = ? WHERE id = 1", argument)
+		read := value[time.Time](conn, "SELECT at FROM go_one WHERE id = 1")
+		check(read.Equal(moment), "time", read)
+	}
 }
 
 // The client sends every digit, and reads numbers as float64.

@@ -27,6 +27,8 @@ const allowed = fields({
   viewProblem: Type.Optional(text),
   /** Why it is refused unless someone has asked for foreign keys. See cascading-replace.ts. */
   cascadingReplace: Type.Optional(text),
+  /** With `withoutQuery`: it cannot reveal what a table holds. */
+  isBlind: Type.Optional(flag),
   /** It only removes data, so it is accepted when the disk is nearly full. */
   frees: flag,
   /** A write that selects rows by LIMIT without an order that determines which. */

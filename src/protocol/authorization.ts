@@ -20,6 +20,13 @@ export interface AuthorizationOptions {
   readonly foreignKeys?: boolean | undefined;
   /** Whether "text" is a string where no column has that name. Overrides the node's setting. */
   readonly doubleQuotedStrings?: boolean | undefined;
+  /** The user lacks the permission `query`. Asks for `Allowed.isBlind`. */
+  readonly withoutQuery?: boolean | undefined;
+  /**
+   * What ends with these texts, and is therefore refused if none of them uses it: the whole
+   * `connection`, or only its `temporary` objects, because a stream keeps the pragmas.
+   */
+  readonly ending?: 'connection' | 'temporary' | undefined;
   /** Asks for `Allowed.columns`. */
   readonly describe?: boolean | undefined;
 }

@@ -157,8 +157,9 @@ const scripts: Readonly<Record<string, readonly string[]>> = {
     "INSERT INTO t SELECT name, user_version FROM pragma_table_info('u'), pragma_user_version",
     'SELECT * FROM t',
   ],
-  'NOT NULL declared over rows that hold NULL': [
+  'NOT NULL declared over rows that held NULL': [
     `CREATE TABLE t(a TEXT); CREATE INDEX i ON t(a); INSERT INTO t VALUES ${'(NULL), '.repeat(150)} (1)`,
+    'UPDATE t SET a = 0 WHERE a IS NULL',
     `PRAGMA writable_schema = ON;
       UPDATE sqlite_master SET sql = replace(sql, 'TEXT', 'TEXT NOT NULL') WHERE name = 't';
       PRAGMA writable_schema = RESET`,

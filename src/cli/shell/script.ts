@@ -5,6 +5,7 @@ import { CodedError, messageOf } from '#base/errors.ts';
 import { openStream } from '#base/io/file-streams.ts';
 import { textOfStream } from '#base/text/decode.ts';
 import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
+import { isTemporaryCreate } from '#db/sql/unused-state.ts';
 import { splitSql } from '#http/hrana/sql-text.ts';
 import { atOnce } from '#protocol/sliced.ts';
 
@@ -74,14 +75,8 @@ export const isReadStatement = (statement: string): boolean =>
   atOnce(splitSql(statement)).every(({ kind }) => kind === 'read');
 
 /** Whether a statement creates a TEMP object, which ends with its request or transaction. */
-export const createsTemporary = (statement: string): boolean => {
-  const tokens = tokensOf(statement, 8);
-  const dot = tokens.findIndex(({ kind }) => kind === 'dot');
-  // As in `CREATE TABLE temp.t`, where the schema's name may be quoted.
-  const isInTempSchema = nameOf(statement, tokens[dot - 1]) === 'temp';
-  const [verb, next = ''] = tokens.map((token) => keywordOf(statement, token));
-  return verb === 'CREATE' && (/^TEMP(?:ORARY)?$/.test(next) || isInTempSchema);
-};
+export const createsTemporary = (text: string): boolean =>
+  isTemporaryCreate({ text, tokens: tokensOf(text, 8) });
 
 /**
  * The name, in lower case, that a statement may give to a TEMP table or view. That includes the new

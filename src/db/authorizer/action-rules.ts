@@ -6,10 +6,13 @@ import { isDeniedName, isInternalName, type Refusal } from '#db/sql/statement-cl
 import { moduleRuleOf } from '#db/sql/statement-rules.ts';
 import type { ParsedStatement } from '#db/sql/statement-text.ts';
 import { nameOf } from '#db/sql/tokenizer.ts';
-import { functionTreatmentOf, refuseVectorStorage } from './extension-rules.ts';
+import { functionTreatmentOf, isUnlistedFunction, refuseVectorStorage } from './extension-rules.ts';
 import type { AuthorizerCall, SchemaDb } from './schema-database.ts';
 
 const refusal = (reason: string, hint: string): Refusal => ({ reason, hint });
+
+const unavailable = (name: string): Refusal =>
+  refusal(`the function ${name}() is not available`, 'see docs/reference/sql.md');
 
 /** Schema actions whose second argument is the table. */
 const actionsOnTable = new Set<number>([
@@ -61,6 +64,7 @@ export class AccessedObjects {
   readonly unnamedChanges = new Set<string>();
   /** Views, common table expressions and triggers that it runs. */
   readonly indirectSources = new Set<string>();
+  readonly #unknownFunctions = new Set<string>();
   readonly #parsed: ParsedStatement;
   readonly #schemaDb: SchemaDb;
   readonly #shadows: ReadonlySet<string>;
@@ -92,6 +96,15 @@ export class AccessedObjects {
       default:
         return this.#authorizeSchemaAction(call);
     }
+  }
+
+  /**
+   * Call it after preparing. A function without a rule is refused only if it exists. As in SQLite,
+   * a default may name one that does not, and only a statement that needs that default fails.
+   */
+  refuseUnknownFunctions(): Refusal | undefined {
+    const name = [...this.#unknownFunctions].find(this.#schemaDb.hasFunction);
+    return name === undefined ? undefined : unavailable(name);
   }
 
   get #changesSchema(): boolean {
@@ -144,9 +157,12 @@ export class AccessedObjects {
     // ALTER TABLE uses internal functions.
     if (this.#parsed.verb === 'ALTER' && name.startsWith('sqlite_')) return undefined;
     const treatment = functionTreatmentOf(name);
-    if (treatment === undefined || treatment === 'refused') {
-      return refusal(`the function ${name}() is not available`, 'see docs/reference/sql.md');
+    // SQLite does not list its internal functions.
+    if (treatment === undefined && !name.startsWith('sqlite_') && !isUnlistedFunction(name)) {
+      this.#unknownFunctions.add(name);
+      return undefined;
     }
+    if (treatment === undefined || treatment === 'refused') return unavailable(name);
     if (treatment !== 'read') return undefined;
     if (this.#parsed.access !== 'read') {
       return refusal(`the function ${name}() may differ between nodes`, 'use it in a query only');

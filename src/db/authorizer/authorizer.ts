@@ -20,6 +20,7 @@ import {
 } from '#db/sql/statement-text.ts';
 import { nameOf } from '#db/sql/tokenizer.ts';
 import { hasUnorderedLimit } from '#db/sql/unordered-limit.ts';
+import { changesResults, refuseUnusedState } from '#db/sql/unused-state.ts';
 import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
 import type {
@@ -28,6 +29,7 @@ import type {
   AuthorizeRequest,
   DoubleQuotedStrings,
 } from '#protocol/authorization.ts';
+import { isBlind } from './blind-statements.ts';
 import { describeCascadingReplace, mentionsReplace } from './cascading-replace.ts';
 import { describedByAll, withDescribedTables } from './described-tables.ts';
 import { explainMisquoted, withSingleQuotes } from './double-quoted.ts';
@@ -60,6 +62,7 @@ export class Authorizer {
   /** State of the request being authorized. */
   #state = initialState(false, false);
   #describe = false;
+  #withoutQuery = false;
   #requestForeignKeys = false;
   #viewNames: readonly string[] = [];
   /** Built when a statement first needs it. A reader serves one set of rights, so one is enough. */
@@ -89,7 +92,11 @@ export class Authorizer {
     if (foreignKeys && prefix === undefined && hasIneffectiveKeysOff(texts)) {
       return texts.map(() => ({ ...refusedResult(ineffectiveKeysOffRefusal), ofRequest: true }));
     }
+    const unused = request.ending && refuseUnusedState(texts, request.ending, foreignKeys);
+    if (unused !== undefined)
+      return texts.map(() => ({ ...refusedResult(unused), ofRequest: true }));
     this.#describe = request.describe === true;
+    this.#withoutQuery = request.withoutQuery === true;
     this.#requestForeignKeys = foreignKeys;
     this.#viewNames = request.views ?? [];
     let state = initialState(foreignKeys, prefix !== undefined);
@@ -144,6 +151,7 @@ export class Authorizer {
     doubleQuotedStrings: DoubleQuotedStrings,
   ): AuthorizationResult {
     if (refusal !== undefined) return refusedResult(refusal);
+    if (statements.length === 0 && this.#withoutQuery) return { ...allowedDefaults, isBlind: true };
     const allowed: Allowed[] = [];
     const texts: string[] = [];
     let isRewritten = false;
@@ -170,13 +178,20 @@ export class Authorizer {
         return { ...combineResults(allowed), instead: [...texts, failure.instead].join('; ') };
       }
       const described = withDescribedTables(authorization, authorized, this.#schemaDb);
-      allowed.push(this.#withGrantedViews(described, authorized));
+      allowed.push(this.#withBlindness(this.#withGrantedViews(described, authorized), authorized));
       texts.push(dbstat?.text ?? parsed.text);
       isRewritten ||= authorized !== original;
     }
     return isRewritten
       ? { ...combineResults(allowed), instead: texts.join('; ') }
       : combineResults(allowed);
+  }
+
+  #withBlindness(allowed: Allowed, parsed: ParsedStatement): Allowed {
+    if (!this.#withoutQuery) return allowed;
+    // The lookups that only check a foreign key reveal no more than a UNIQUE constraint does.
+    this.#schemaDb.configure({ ...this.#state.settings, ['foreign_keys']: false });
+    return { ...allowed, isBlind: isBlind(this.#schemaDb, parsed, allowed) };
   }
 
   #withGrantedViews(real: Allowed, parsed: ParsedStatement): Allowed {
@@ -239,7 +254,7 @@ export class Authorizer {
     // An ignored assignment, as in `PRAGMA page_count = 0`, still responds with the value.
     if (treatment === 'read' || disclosureOf(table) === 'data')
       return { ...allowedDefaults, returnsRows: true, reads: [table] };
-    if (treatment !== 'request') return allowedDefaults;
+    if (treatment !== 'request') return { ...allowedDefaults, ofRequest: changesResults(name) };
     // Overriding the setting of the request affects tables that the user's rules may not include.
     const overrides = name === 'foreign_keys' && isPragmaOn(argument) !== this.#requestForeignKeys;
     const next = stateAfter(this.#state, parsed);
@@ -403,6 +418,7 @@ const combineResults = (results: readonly Allowed[]): Allowed => {
     ...(views.size > 0 && { views: [...views] }),
     ...(viewProblem !== undefined && { viewProblem }),
     ...(cascadingReplace !== undefined && { cascadingReplace }),
+    ...(results.every((result) => result.isBlind === true) && { isBlind: true }),
     frees: results.every(({ frees, access }) => frees || access === 'read'),
     unordered: results.some(({ unordered }) => unordered),
     vacuum: results.some(({ vacuum }) => vacuum),

@@ -34,7 +34,8 @@ export const functionTreatmentOf = (name: string): Treatment | undefined =>
 const isExtensionModule = (name: string): boolean =>
   loadedLibraries().operator.some(({ modules }) => modules.includes(name));
 
-const isUnlistedFunction = (name: string): boolean =>
+/** Whether one of the operator's extensions has this function, and it is not listed. */
+export const isUnlistedFunction = (name: string): boolean =>
   !isBuiltIn(name) &&
   listedTreatmentOf('functions', name) === undefined &&
   loadedLibraries().operator.some(({ functions }) => functions.some((one) => one.name === name));

@@ -278,6 +278,10 @@ export class SchemaDb {
   readonly isFullText = (name: string): boolean =>
     this.virtualTables().get(name)?.module === 'fts5';
 
+  /** Whether there is a function with this lower-case name. */
+  readonly hasFunction = (name: string): boolean =>
+    this.#queryColumn('SELECT 1 FROM temp.pragma_function_list WHERE name = ?', name).length > 0;
+
   readonly isView = (name: string): boolean => this.#sqlByName(name, ['view']).length > 0;
 
   /** The SQL of the view and the trigger with this name. */

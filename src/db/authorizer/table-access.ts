@@ -33,7 +33,8 @@ const prepare = (
   const prepared = schemaDb.prepare(parsed.text, (call) => accessed.authorize(call));
   const refusal =
     prepared.kind === 'prepared'
-      ? (authorizeOpenedTables(schemaDb, parsed, accessed, isContentQuery) ??
+      ? (accessed.refuseUnknownFunctions() ??
+        authorizeOpenedTables(schemaDb, parsed, accessed, isContentQuery) ??
         refuseExtensionTables(schemaDb, parsed, tablesRead(accessed), accessed.changes))
       : undefined;
   return { prepared: refusal === undefined ? prepared : { kind: 'refused', refusal }, accessed };

@@ -1,6 +1,7 @@
 // Writes a database as SQL text in rqlite's layout: tables by name with one line per row, then
 // indexes, views and triggers in creation order. Unlike rqlite, it dumps the rows of virtual tables
-// instead of their shadow tables, so that the dump loads again.
+// instead of their shadow tables, so that the dump loads again, and it keeps rowids and the
+// numbers in the database's header.
 
 import { isUtf8 } from 'node:buffer';
 import { CodedError } from '#base/errors.ts';
@@ -12,6 +13,7 @@ import { type Engine, noBindings, type SqlValue } from '#db/sqlite/connection.ts
 import { ignoreStatementError } from '#db/sqlite/machine-errors.ts';
 import {
   columnsOf,
+  hasRowids,
   objectsOf,
   type SchemaObject,
   type TableKind,
@@ -36,7 +38,7 @@ const cannotDumpError = (reason: string): CodedError =>
     hint: 'Make a backup as a database file, or name the tables to dump.',
   });
 
-/** A NOT NULL column that holds NULL, as an edit of sqlite_schema can leave it. */
+/** A NOT NULL column that holds NULL, as a loaded file or an earlier release can leave it. */
 const columnWithNull = (engine: Engine, table: string): SqlValue | undefined => {
   const cases = engine
     .prepare('SELECT name FROM temp.pragma_table_xinfo(?) WHERE "notnull"')
@@ -124,6 +126,34 @@ function* dumpRows(
     }
   } finally {
     rawRows?.return?.();
+  }
+}
+
+/** Whether the primary key is the rowid. Any other has an index. */
+const keyIsRowidSql = `SELECT 1 FROM temp.pragma_table_xinfo(:name) WHERE pk > 0
+  AND NOT EXISTS (SELECT 1 FROM temp.pragma_index_list(:name) WHERE origin = 'pk')`;
+
+/** Other rows and full-text indexes may refer to a rowid that is not a column, so it must stay. */
+function* dumpOrdinaryRows(engine: Engine, table: Table): Generator<string> {
+  const { name } = table;
+  const { stored, rowid } = columnsOf(engine, name);
+  const keys = engine.prepare(keyIsRowidSql).all({ anonymous: [], named: { name } }, false);
+  if (rowid === undefined || keys.length > 0 || !hasRowids(table))
+    return yield* dumpTableRows(engine, name);
+  const [quoted, order] = [quoteName(name), ` ORDER BY ${rowid}`];
+  // A load numbers the rows from 1 by itself.
+  const isConsecutive = `SELECT min(${rowid}) = 1 AND max(${rowid}) = count(*) FROM ${quoted}`;
+  if (engine.value(isConsecutive) !== 0) return yield* dumpTableRows(engine, name, order);
+  const columns = [rowid, ...stored.map(quoteName)];
+  const target = `${quoted}(${columns.join(',')})`;
+  yield* dumpRows(engine, { columns, from: quoted + order }, insertInto(target));
+}
+
+/** Migrations keep their progress in these. A new database has 0. */
+function* dumpHeader(engine: Engine): Generator<string> {
+  for (const name of ['application_id', 'user_version']) {
+    const value = Number(engine.value(`PRAGMA ${name}`));
+    if (value !== 0) yield `PRAGMA ${name}=${value};\n`;
   }
 }
 
@@ -249,7 +279,7 @@ export function* dumpSql(engine: Engine, tableNames: readonly string[]): Generat
   yield 'PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n';
   for (const table of dumpedTables) {
     yield scriptStatementOf(table.sql);
-    if (table.virtual === undefined) yield* dumpTableRows(engine, table.name);
+    if (table.virtual === undefined) yield* dumpOrdinaryRows(engine, table);
   }
   const ordinary = new Set(
     dumpedTables.flatMap(({ name, virtual }) => (virtual ? [] : [foldCase(name)])),
@@ -265,6 +295,7 @@ export function* dumpSql(engine: Engine, tableNames: readonly string[]): Generat
     .filter(({ type, table }) => type !== 'table' && isRequested(table))
     .filter(({ table }) => requestedNames.size === 0 || !views.has(foldCase(table)))
     .map(({ sql }) => scriptStatementOf(sql));
+  if (requestedNames.size === 0) yield* dumpHeader(engine);
   yield 'COMMIT;\n';
   if (requestedNames.size > 0) return;
   // After COMMIT, because reading a view may fail or never finish.

@@ -172,6 +172,18 @@ export const tokensOf = (text: string, countMax = Infinity): readonly Token[] =>
   return tokens;
 };
 
+/** The work of finding a token, for a `Pace`: one item, and one more for each 64 characters. */
+export const itemsOfToken = ({ start, end }: Token): number => 1 + ((end - start) >> 6);
+
+/** The tokens of a text, one at a time. */
+export function* tokensIn(text: string): Generator<Token> {
+  for (let token = tokenFrom(text, 0); token !== undefined; token = tokenFrom(text, token.end)) {
+    // As in SQLite, a comment that is not closed runs to the end of the text.
+    const isUnclosedComment = token.kind === 'illegal' && text.startsWith('/*', token.start);
+    if (!isUnclosedComment) yield token;
+  }
+}
+
 /** A word in upper case, as keywords are compared; empty for every other token. */
 export const keywordOf = (text: string, token: Token | undefined): string =>
   token?.kind === 'word' ? asKeyword(text.slice(token.start, token.end)) : '';

@@ -2,11 +2,15 @@
 // At the commit, those that did more than read become one command, which followers run at once.
 
 import { payloadBytesMax } from '#base/limits.ts';
+import { findUnsetCounter, type Written, writtenAfter } from '#db/sql/counter-calls.ts';
+import { formatErrorResult } from '#db/sqlite/results.ts';
 import { partOfStep } from '#protocol/bulk-step.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { type TransactionCommit, transactionCommandOf } from '#protocol/entry-data.ts';
+import { renderBits } from '#protocol/outcome.ts';
 import type { Proposal } from '#protocol/proposal.ts';
+import { atOnce } from '#protocol/sliced.ts';
 import { type KeyEnforcement, nextEnforcement } from './foreign-keys.ts';
 import { isRead, type ParsedCommand, parseCommand } from './parsed-command.ts';
 import { mixedForeignKeys, tooLarge } from './refusals.ts';
@@ -28,6 +32,7 @@ export class InteractiveTransaction {
   #statements = 0;
   #reads = 0;
   #bytes = 0;
+  #written: Written = 'none';
 
   constructor(machine: StateMachine, begin: HeldBegin) {
     this.#machine = machine;
@@ -51,6 +56,11 @@ export class InteractiveTransaction {
     if (command.schemaIndex !== schemaIndex) return { kind: 'stale', schemaIndex };
     const parsed = parseCommand(command, runner.texts, this.#statements);
     if (isBulk === true) return this.#bulkStep(encoded, command, parsed, render);
+    const failure = this.#refuseUnsetCounter(parsed, render);
+    if (failure !== undefined) {
+      const texts = [formatErrorResult(render, failure, false)];
+      return this.#stepResult({ ending: 'finished', texts, failure }, true);
+    }
     if (parsed.statements.every(isRead)) {
       const reads = parseCommand(command, runner.texts, firstReadNumber + this.#reads);
       this.#reads += reads.statements.length;
@@ -66,6 +76,14 @@ export class InteractiveTransaction {
   /** Ends the session, and makes it the next entry. `command` is from {@link commandOf}. */
   finish(entry: EntryId, proposal: Proposal, command: Command): Executed {
     return this.#machine.closeSession(entry, proposal, command, this.#currentSession());
+  }
+
+  /** A libSQL stream does this itself, because its counters outlast a transaction. */
+  #refuseUnsetCounter({ statements }: ParsedCommand, render: number): string | undefined {
+    const isStream = (render & renderBits.hrana) !== 0;
+    if (isStream || !statements.some(({ cached }) => cached.callsCounters)) return undefined;
+    const texts = statements.map(({ parsed }) => parsed?.text ?? '');
+    return atOnce(findUnsetCounter(texts, this.#written))?.message;
   }
 
   /** See protocol/bulk-step.ts. Its writes get the numbers that they will have in the entry. */
@@ -111,6 +129,8 @@ export class InteractiveTransaction {
     this.#steps.push({ encoded, parsed });
     this.#bytes += encoded.length;
     this.#statements += parsed.statements.length;
+    for (const single of parsed.statements)
+      if (!isRead(single)) this.#written = writtenAfter(this.#written, single.parsed?.verb ?? '');
   }
 
   /** The session opens with the first step, whose reply can report a failure. */

@@ -10,7 +10,7 @@
 import { statementBytesMax } from '#base/limits.ts';
 import { checkTable } from '#db/snapshot/find-damage.ts';
 import { definitionsOf, refuseCommentInGenerated } from '#db/sql/generated-columns.ts';
-import { quoteName } from '#db/sql/names.ts';
+import { quoteName, quoteString } from '#db/sql/names.ts';
 import { closingParenIndex, refuseSchemaText, tableConstraints } from '#db/sql/schema-rules.ts';
 import { type ParsedStatement, parseUserText } from '#db/sql/statement-text.ts';
 import { keywordOf, type Token, tokensOf } from '#db/sql/tokenizer.ts';
@@ -22,17 +22,26 @@ import {
   openEngine,
   StatementError,
 } from '#db/sqlite/connection.ts';
+import { ignoreStatementError } from '#db/sqlite/machine-errors.ts';
 import { objectsOf, tablesOf } from '#db/sqlite/schema-objects.ts';
+
+/**
+ * The rows violate a new constraint. Earlier releases accept that, so only the leader looks for it,
+ * and the other nodes must skip the statement.
+ */
+export class UnfitRows extends StatementError {}
 
 /**
  * Applies an edit whose form `classify` has checked. Returns the number of rows that it matched.
  *
+ * @param isLeader whether to look for {@link UnfitRows}
  * @throws StatementError or SQLite's error; the caller must then roll back and reload the schema
  */
 export const editSchema = (
   engine: Engine,
   { text, tokens }: ParsedStatement,
   bindings: Bindings,
+  isLeader: boolean,
 ): number => {
   const equals = tokens.find(({ kind }) => kind === 'operator');
   const where = tokens.find((token) => keywordOf(text, token) === 'WHERE')?.start ?? text.length;
@@ -54,8 +63,10 @@ export const editSchema = (
     ) {
       throw new StatementError('SQLITE_ERROR', unsafeEditMessage);
     }
+    const nullable = isLeader ? nullableColumns(engine, table.name) : [];
     writeSchema(engine, storeTableSql({ name: table.name, sql: after }));
     checkRows(engine, table.name);
+    refuseNulls(engine, table.name, nullable);
   }
   return rows.length;
 };
@@ -66,7 +77,7 @@ export const editSchema = (
  *
  * @throws as {@link editSchema} does
  */
-export const alterColumn = (engine: Engine, change: ColumnChange): void => {
+export const alterColumn = (engine: Engine, change: ColumnChange, isLeader: boolean): void => {
   const table = alteredTable(objectsOf(engine), change);
   const [name, column] = [`main.${quoteName(table.name)}`, quoteName(change.column)];
   // A row that violates a constraint stays as it is, and is left to `checkRows`.
@@ -74,6 +85,11 @@ export const alterColumn = (engine: Engine, change: ColumnChange): void => {
     withoutTriggers(engine, () =>
       engine.execute(`UPDATE OR IGNORE ${name} SET ${column} = ${column}`),
     );
+  const checksKeys =
+    isLeader &&
+    /\breferences\b/i.test(change.definition) &&
+    engine.value('PRAGMA foreign_keys') === 1;
+  const orphansBefore = checksKeys ? countOrphans(engine, table.name) : 0;
   // A row that is older than its column has no value for it, and shows the current default.
   if (table.changesDefault) rewriteRows();
   writeSchema(engine, storeTableSql(table));
@@ -82,7 +98,39 @@ export const alterColumn = (engine: Engine, change: ColumnChange): void => {
     rewriteRows();
   }
   checkRows(engine, table.name);
+  if (isLeader) refuseNulls(engine, table.name, [change.column]);
+  if (checksKeys && countOrphans(engine, table.name) > orphansBefore)
+    throw new UnfitRows('SQLITE_CONSTRAINT_FOREIGNKEY', 'FOREIGN KEY constraint failed');
 };
+
+/** In lower case. */
+const nullableColumns = (engine: Engine, table: string): readonly string[] =>
+  engine
+    .prepare(`SELECT lower(name) FROM temp.pragma_table_xinfo(?, 'main') WHERE NOT "notnull"`)
+    .all({ anonymous: [table] }, false)
+    .map(([name]) => String(name));
+
+/** Queries trust NOT NULL, and would not find these rows by IS NULL. `columns` are in lower case. */
+const refuseNulls = (engine: Engine, table: string, columns: readonly string[]): void => {
+  if (columns.length === 0) return;
+  const nullable = nullableColumns(engine, table);
+  for (const column of columns.filter((name) => !nullable.includes(name))) {
+    const query = `SELECT 1 FROM main.${quoteName(table)} WHERE typeof(${quoteName(column)}) = 'null'`;
+    if (engine.value(query) !== 1) continue;
+    const message = `NOT NULL constraint failed: ${table}.${column}; give its rows a value first`;
+    throw new UnfitRows('SQLITE_CONSTRAINT_NOTNULL', message);
+  }
+};
+
+/** 0 if a key names no unique columns of its parent, for which SQLite refuses every write. */
+const countOrphans = (engine: Engine, table: string): number =>
+  Number(
+    ignoreStatementError(() =>
+      engine.value(
+        `SELECT count(*) FROM temp.pragma_foreign_key_check(${quoteString(table)}, 'main')`,
+      ),
+    ) ?? 0,
+  );
 
 const writeSchema = (engine: Engine, sql: string): void => {
   // Other connections reload the schema when its version changes.

@@ -179,7 +179,7 @@ export class Session {
     this.#runner = runner;
     this.#transactions = transactions;
     this.#options = options;
-    runner.totalChanges = 0;
+    runner.startSession(options.isReplay);
     const { interactive, transaction, foreignKeys } = options.command;
     this.#isInteractive = interactive !== undefined;
     this.#keyChecker = new KeyChecker(runner, {

@@ -1,7 +1,9 @@
 // Runs single statements on the writer's connection, and keeps its caches and check triggers
 // consistent with the schema. The caller opens the transaction and decides what an error undoes.
 
+import { CodedError } from '#base/errors.ts';
 import { operatorExtensions } from '#base/io/extension-list.ts';
+import { payloadBytesMax } from '#base/limits.ts';
 import { AddedObjects } from '#db/authorizer/added-objects.ts';
 import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import {
@@ -48,12 +50,12 @@ import {
 import { deletePrivateStatistics } from '#db/sqlite/schema-objects.ts';
 import { type CachedStatement, TextCache } from '#db/sqlite/text-cache.ts';
 import { prepareSegmentChecks } from '#db/storage/fts-segments.ts';
-import { renderBits } from '#protocol/outcome.ts';
+import { renderBits, resultTooLargePrefix } from '#protocol/outcome.ts';
 import { CostMeter } from '#protocol/statement-cost.ts';
 import { ForeignKeys } from './foreign-keys.ts';
-import type { ParsedCommand, SingleStatement } from './parsed-command.ts';
+import { isRead, type ParsedCommand, type SingleStatement } from './parsed-command.ts';
 import { RowDigest } from './row-digest.ts';
-import { alterColumn, editSchema } from './schema-edit.ts';
+import { alterColumn, editSchema, UnfitRows } from './schema-edit.ts';
 import type { TransactionControl } from './transactions.ts';
 
 /** The outcome of a statement. */
@@ -62,8 +64,10 @@ export interface StatementOutcome {
   readonly code: string;
   /** Set if it failed. */
   readonly message?: string;
-  /** It failed because SQLite could not prepare it. */
+  /** It failed without a trace, as when SQLite cannot prepare it. Other nodes skip it. */
   readonly unprepared?: boolean;
+  /** It succeeded, but its rows exceed a limit. `text` is an error. */
+  readonly hasDroppedRows?: boolean;
   readonly rowsAffected: number;
   readonly rowsReturned?: number;
   readonly lastInsertId: bigint;
@@ -106,6 +110,10 @@ export class StatementRunner {
   /** The command is not atomic, so a failed statement must be undone here. */
   #undoesFailed = false;
   #keepsCounters = false;
+  /** The leader has executed the entry, so checks that only it makes are skipped. */
+  #isReplay = false;
+  /** The request commits a transaction with writes, which a failed read would roll back. */
+  #readsDecideWrites = false;
   readonly #checkTriggerFired: () => boolean;
   #checkSegments: ReturnType<typeof prepareSegmentChecks> | undefined;
 
@@ -132,9 +140,18 @@ export class StatementRunner {
     this.#invalidateSchema();
   }
 
+  startSession(isReplay: boolean): void {
+    this.#isReplay = isReplay;
+    this.totalChanges = 0;
+  }
+
   /** The results of a command share one limit. `isStep`: later steps may ask for the counters. */
   startCommand({ transaction, statements }: ParsedCommand, isStep: boolean): void {
     this.#undoesFailed = !transaction;
+    this.#readsDecideWrites =
+      !isStep &&
+      statements.some(isRead) &&
+      (transaction ? !statements.every(isRead) : statements.some(beginsTransaction));
     this.#keepsCounters = isStep || statements.some(({ cached }) => cached.callsCounters);
     this.resetResultLimit();
   }
@@ -261,11 +278,34 @@ export class StatementRunner {
   /**
    * Runs one statement. `render` selects the result's format; 0 omits the result.
    *
-   * @throws MachineError
+   * @throws MachineError; on the leader also CodedError `result_too_large`. After either, the
+   *   command must be discarded.
    */
   run(single: SingleStatement, render: number): StatementOutcome {
-    if (!this.rows.isOn || single.parsed === undefined) return this.#run(single, render);
-    return this.rows.cover(single.parsed, () => this.#run(single, render));
+    const { parsed } = single;
+    const outcome =
+      this.rows.isOn && parsed !== undefined
+        ? this.rows.cover(parsed, () => this.#run(single, render))
+        : this.#run(single, render);
+    if (!this.#isReplay) this.#requireDeliverable(single, outcome);
+    return outcome;
+  }
+
+  /**
+   * A client takes rows that cannot be returned for the failure of its write, so that must not be
+   * kept. Other nodes cannot undo it, because the limits and the format of results are the leader's.
+   */
+  #requireDeliverable({ last, parsed }: SingleStatement, outcome: StatementOutcome): void {
+    // Only the last statement of a text has a result.
+    if (!last || !(parsed?.returning === true || this.#readsDecideWrites)) return;
+    const { rowsMax, bytesMax } = this.#limits;
+    // More could not be passed to a node that has forwarded the request.
+    const deliverableBytes = Math.min(bytesMax, payloadBytesMax);
+    if (outcome.hasDroppedRows !== true && bytesMax - this.#bytesLeft <= deliverableBytes) return;
+    throw new CodedError(
+      'result_too_large',
+      `${resultTooLargePrefix}a request that writes can return at most ${rowsMax} rows and ${deliverableBytes} bytes, so it was rolled back; return less, or change fewer rows at a time`,
+    );
   }
 
   #run(single: SingleStatement, render: number): StatementOutcome {
@@ -349,12 +389,15 @@ export class StatementRunner {
     const counters = this.counters.read();
     this.#transactions.statement.begin();
     try {
-      if (change === undefined) rowsAffected = editSchema(this.#engine, parsed, bound.bindings);
-      else alterColumn(this.#engine, change);
+      if (change !== undefined) alterColumn(this.#engine, change, !this.#isReplay);
+      else rowsAffected = editSchema(this.#engine, parsed, bound.bindings, !this.#isReplay);
     } catch (thrown) {
       const { code, message } = statementErrorFrom(thrown);
       this.#transactions.statement.end(false);
-      return this.#failureOutcome(render, code, message);
+      const failure = this.#failureOutcome(render, code, message);
+      if (!(thrown instanceof UnfitRows)) return failure;
+      this.counters.set(counters);
+      return { ...failure, unprepared: true };
     } finally {
       // The rowids of sqlite_schema differ between nodes.
       if (change !== undefined) this.counters.set(counters);
@@ -498,28 +541,18 @@ export class StatementRunner {
     }
     const effect = parsed.access === 'write' ? this.#readEffect(parsed) : noEffect;
     const seconds = this.#secondsSince(startedMs);
-    // The write is kept, although its rows cannot be returned.
     if (limitError !== undefined) {
-      return {
-        code: '',
-        ...effect,
-        text: formatErrorResult(render, limitError.message, true, limitError.code),
-      };
+      const text = formatErrorResult(render, limitError.message, true, limitError.code);
+      return { code: '', ...effect, hasDroppedRows: true, text };
     }
-    const plain = render === 0 ? '' : formatWriteResult(render, 0n, 0, seconds);
-    return {
-      code: '',
-      ...effect,
-      rowsReturned,
-      text: rows === undefined ? plain : this.#finishRows(rows, render, seconds, effect),
-    };
-  }
-
-  #finishRows(rows: RowsEncoder, render: number, seconds: number, effect: Effect): string {
+    if (rows === undefined) {
+      const text = render === 0 ? '' : formatWriteResult(render, 0n, 0, seconds);
+      return { code: '', ...effect, rowsReturned, text };
+    }
     const fullText = rows.finish(render, seconds, effect.rowsAffected, effect.lastInsertId);
     const text = enforceByteLimit(fullText, { ...this.#limits, bytesMax: this.#bytesLeft }, render);
     this.#bytesLeft = Math.max(0, this.#bytesLeft - Buffer.byteLength(text));
-    return text;
+    return { code: '', ...effect, rowsReturned, hasDroppedRows: text !== fullText, text };
   }
 
   #failureOutcome(render: number, code: string, message: string, asRead = false): StatementOutcome {
@@ -567,6 +600,9 @@ const virtualTablesSql = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND r
 /** NULL if the user has no TEMP object, 1 if one of them is a trigger, otherwise 0. */
 const temporaryObjectsSql = `SELECT max(type = 'trigger') FROM temp.sqlite_schema
   WHERE name NOT GLOB '_stockade_*'`;
+
+const beginsTransaction = ({ parsed }: SingleStatement): boolean =>
+  parsed?.verb === 'BEGIN' || parsed?.verb === 'SAVEPOINT';
 
 const isInsert = (parsed: ParsedStatement): boolean =>
   parsed.verb === 'INSERT' || parsed.verb === 'REPLACE';

@@ -17,7 +17,7 @@ import { parseMessage } from '#base/json/schema.ts';
 import { pragmaRuleOf } from '#db/sql/pragmas.ts';
 import { isTransactionId } from '#protocol/command.ts';
 import { batonTokenLengthMax, holderOf } from '#protocol/forward.ts';
-import type { StreamCounters } from './counters.ts';
+import { type StreamCounters, writtenOf } from './counters.ts';
 
 /** All the state of a stream that has neither a transaction nor stored SQL. */
 export interface IdleState {
@@ -95,7 +95,7 @@ const formatState = (state: IdleState): string => {
   const { rowid, changes, total } = state.counters;
   const pragmas = state.pragmas.join();
   if (pragmas !== initialPragmas.join()) return `initial:${rowid}:${changes}:${total}:${pragmas}`;
-  const hasWritten = rowid !== '0' || total !== '0';
+  const hasWritten = writtenOf(state.counters) !== 'none';
   return hasWritten ? `initial:${rowid}:${changes}:${total}` : 'initial';
 };
 

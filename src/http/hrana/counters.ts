@@ -3,18 +3,12 @@
 // silently store 0 as a row's parent. The stream's values are therefore written into the SQL before
 // it is authorized.
 
-import { tableQueryOf } from '#db/sql/schema-rules.ts';
-import { keywordOf, tokenFrom } from '#db/sql/tokenizer.ts';
+import { headTokensMax, isDataHead, makesCalls, type Written } from '#db/sql/counter-calls.ts';
+import { itemsOfToken, nameOf, tokenFrom, tokensIn, tokensOf } from '#db/sql/tokenizer.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
 import { Failure } from './messages.ts';
 import type { Output } from './results.ts';
-import {
-  type ClassifiedSql,
-  firstKeyword,
-  itemsOfToken,
-  joinStatements,
-  tokensIn,
-} from './sql-text.ts';
+import { type ClassifiedSql, firstKeyword, joinStatements } from './sql-text.ts';
 
 /**
  * The values of last_insert_rowid(), changes() and total_changes(). They are decimal strings,
@@ -29,10 +23,11 @@ export interface StreamCounters {
 export const initialCounters: StreamCounters = { rowid: '0', changes: '0', total: '0' };
 
 /**
- * The statements whose calls are replaced. DDL is excluded, because a trigger, view or default
- * would keep the stream's present value in the schema for good.
+ * A counter of `'0'` has no value yet. This one is 0 after a write, as in `UPDATE ... WHERE 0`. It
+ * needs no field of its own, so nodes of 1.7 can read every baton.
  */
-const dataVerbs = new Set(['SELECT', 'VALUES', 'WITH', 'INSERT', 'REPLACE', 'UPDATE', 'DELETE']);
+const knownZero = '00';
+
 const mentionsCounter = /last_insert_rowid|changes/i;
 /** Matches what `replacementOf` returns. The original call is in group 1 or 2. */
 const replacedCall =
@@ -69,7 +64,8 @@ export function* withCounters(
     }
     return joinStatements(replaced).text;
   }
-  if (!dataVerbs.has(firstKeyword(sql)) && !createsTableFromQuery(text)) return text;
+  // A trigger, view or default would keep the stream's present value in the schema for good.
+  if (!makesCalls(text, tokensOf(text, headTokensMax))) return text;
   // The pieces are joined at each pause. Kept until the end, a million would take 200 MB.
   const slices: string[] = [];
   const pieces: string[] = [];
@@ -79,7 +75,7 @@ export function* withCounters(
       slices.push(pieces.splice(0).join(''));
       yield;
     }
-    const name = keywordOf(text, token);
+    const name = token.kind === 'word' || token.kind === 'name' ? nameOf(text, token) : '';
     if (!needsReplacement(name, counters, changesFrom)) continue;
     const open = tokenFrom(text, token.end);
     const close = open?.kind === 'open' ? tokenFrom(text, open.end) : undefined;
@@ -92,24 +88,15 @@ export function* withCounters(
   return [...slices, ...pieces, text.slice(copiedLength)].join('');
 }
 
-/** As in `CREATE TEMP TABLE IF NOT EXISTS temp.name AS`. */
-const tableHeadTokensMax = 10;
-
-/** Unlike other DDL, CREATE TABLE ... AS stores the results of its calls, and not their text. */
-const createsTableFromQuery = (text: string): boolean => {
-  const tokens = tokensIn(text).take(tableHeadTokensMax).toArray();
-  return tableQueryOf({ text, tokens }) !== undefined;
-};
-
 /** A connection's counters start at 0, so they are right as long as the stream's are 0 too. */
 const needsReplacement = (
   name: string,
   counters: StreamCounters,
   changesFrom: ChangesSource,
 ): boolean => {
-  if (name === 'LAST_INSERT_ROWID') return counters.rowid !== '0';
-  if (name === 'TOTAL_CHANGES') return counters.total !== '0';
-  return name === 'CHANGES' && changesFrom === 'stream';
+  if (name === 'last_insert_rowid') return counters.rowid !== '0';
+  if (name === 'total_changes') return counters.total !== '0';
+  return name === 'changes' && changesFrom === 'stream';
 };
 
 /**
@@ -118,9 +105,9 @@ const needsReplacement = (
  */
 const replacementOf = (name: string, call: string, counters: StreamCounters): string => {
   // Once the connection has inserted a row, its own rowid is the later one.
-  if (name === 'LAST_INSERT_ROWID')
+  if (name === 'last_insert_rowid')
     return `iif(/*stream*/last_insert_rowid(),${call},${counters.rowid})`;
-  if (name === 'TOTAL_CHANGES') return `(/*stream*/${call}+${counters.total})`;
+  if (name === 'total_changes') return `(/*stream*/${call}+${counters.total})`;
   return `iif(/*stream*/0,${call},${counters.changes})`;
 };
 
@@ -132,11 +119,24 @@ export const withOriginalColumnNames = (cols: string): string => cols.replace(re
 
 /** Whether a statement is a single query or change of rows. */
 export const isDataStatement = (sql: ClassifiedSql): boolean =>
-  sql.parts === undefined && dataVerbs.has(firstKeyword(sql));
+  sql.parts === undefined && isDataHead(sql.text, tokensOf(sql.text, 1));
 
 /** Whether a statement, or a part of a script, sets changes(). */
 export const mayChangeRows = (sql: ClassifiedSql): boolean =>
-  sql.kind === 'write' && (sql.parts?.some(mayChangeRows) ?? dataVerbs.has(firstKeyword(sql)));
+  sql.kind === 'write' && (sql.parts?.some(mayChangeRows) ?? isDataStatement(sql));
+
+/** After WITH, this may also find the function replace(), which does little harm. */
+const mayInsert = (sql: ClassifiedSql): boolean => {
+  if (sql.parts !== undefined) return sql.parts.some(mayInsert);
+  const verb = firstKeyword(sql);
+  return /\b(?:INSERT|REPLACE)\b/i.test(verb === 'WITH' && sql.kind === 'write' ? sql.text : verb);
+};
+
+/** Which of its counters a stream has a value for. */
+export const writtenOf = ({ rowid, changes, total }: StreamCounters): Written => {
+  if (rowid !== '0') return 'insert';
+  return changes === '0' && total === '0' ? 'none' : 'change';
+};
 
 /** The counters after a statement has run. */
 export const countersAfter = (
@@ -144,17 +144,23 @@ export const countersAfter = (
   sql: ClassifiedSql,
   result: Output,
 ): StreamCounters => {
-  const isScript = sql.parts !== undefined;
   if (!mayChangeRows(sql)) return before;
-  const isFailure = result instanceof Failure;
-  // A script, or a write whose result was too large, may have inserted rows without reporting a
-  // rowid. The previous rowid would then name the wrong row, so it is reset to 0.
-  const isUnknown = isScript || (isFailure && result.code === 'RESPONSE_TOO_LARGE');
-  const counts = isFailure ? undefined : result.counts;
+  const counts = result instanceof Failure ? undefined : result.counts;
   const changes = counts?.affected_row_count ?? 0;
+  const total = String(BigInt(before.total) + BigInt(changes));
+  const reported = counts?.last_insert_rowid;
   return {
-    rowid: counts?.last_insert_rowid ?? (isUnknown ? '0' : before.rowid),
-    changes: String(changes),
-    total: String(BigInt(before.total) + BigInt(changes)),
+    rowid: reported === '0' ? knownZero : (reported ?? rowidWithoutReport(before, sql, result)),
+    changes: total === '0' ? knownZero : String(changes),
+    total,
   };
+};
+
+const rowidWithoutReport = ({ rowid }: StreamCounters, sql: ClassifiedSql, result: Output) => {
+  if (!mayInsert(sql)) return rowid;
+  // A script, or a write whose result was not delivered, may have inserted rows without reporting a
+  // rowid. The previous rowid would then name the wrong row, so the stream has none.
+  const isFailure = result instanceof Failure;
+  if (sql.parts !== undefined || (isFailure && result.code === 'RESPONSE_TOO_LARGE')) return '0';
+  return rowid === '0' && !isFailure ? knownZero : rowid;
 };

@@ -11,11 +11,13 @@
 import { unreachable } from '#base/invariant.ts';
 import { andThen } from '#base/io/awaitable.ts';
 import { statementsMax } from '#base/limits.ts';
+import { isChange, type Role, unusedSettingRefusal, unusedSettings } from '#db/sql/unused-state.ts';
 import { responseSliceBytes } from '#http/limits.ts';
 import { resultLostCode } from '#http/service/writes.ts';
 import { bulkStepTarget } from '#protocol/bulk-step.ts';
 import type { Value } from '#protocol/command.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
+import { initialPragmas } from './batons.ts';
 import { isDataStatement } from './counters.ts';
 import type { DataClient } from './data-client.ts';
 import {
@@ -133,7 +135,8 @@ export class Interpreter {
     tail: () => Promise<string>,
   ): AsyncGenerator<string> {
     const lastBeforeClose = lastSqlBeforeClose(requests);
-    const closesNext = (at: number) => at === lastBeforeClose || requests[at + 1]?.type === 'close';
+    const closesNext = (at: number) =>
+      lastBeforeClose.has(at) || requests[at + 1]?.type === 'close';
     return this.respond(requests, pipelineEnvelope, closesNext, '{"results":[', tail);
   }
 
@@ -223,7 +226,8 @@ export class Interpreter {
   async *#runExecute(source: HranaStatement, closesNext: boolean): AsyncGenerator<JsonOrFailure> {
     const statement = await this.#client.inSlices(this.#bind(source));
     if (statement instanceof Failure) return yield statement;
-    if (closesNext && disablesForeignKeys(statement.sql)) return yield foreignKeysOffIneffective;
+    const unused = closesNext ? this.#refuseUnusedSetting([statement.sql]) : undefined;
+    if (unused !== undefined) return yield unused;
     let hasBegun = false;
     const outputs = this.#stream.execute(statement);
     const wanted = source.wantRows ? outputs : this.#applyWantRows(outputs, [source]);
@@ -286,8 +290,23 @@ export class Interpreter {
     const needsForeignKeysOff = steps.some((step) => disablesForeignKeys(sqlOf(step)));
     const denial = needsForeignKeysOff ? this.#client.checkForeignKeysOff() : undefined;
     if (denial !== undefined) return denial;
-    if (closesNext && disablesForeignKeys(sqlOf(steps.at(-1)))) return foreignKeysOffIneffective;
-    return steps;
+    if (!closesNext) return steps;
+    // Our Python client repeats its connection's pragmas before each statement, whatever that is.
+    const last = sqlOf(steps.at(-1));
+    const statements = last?.kind === 'read' ? [last] : steps.map(sqlOf);
+    return this.#refuseUnusedSetting(statements) ?? steps;
+  }
+
+  /** For the last statements of a stream. One that could not be bound is undefined. */
+  #refuseUnusedSetting(statements: readonly (ClassifiedSql | undefined)[]): Failure | undefined {
+    if (disablesForeignKeys(statements.at(-1))) return foreignKeysOffIneffective;
+    if (!statements.some(isSetting)) return undefined;
+    const unused = unusedSettings(statements.map(roleOf));
+    const pragma = unused.find((one) => this.#stream.wouldChange(one));
+    if (pragma === undefined) return undefined;
+    const { reason, hint } = unusedSettingRefusal(pragma, 'stream');
+    const failure = new Failure('SQLITE_AUTH', `${reason}; ${hint}`);
+    return this.#client.counted(failure, 'statement_refused');
   }
 
   /**
@@ -400,7 +419,8 @@ export class Interpreter {
   async #runSequence(source: SqlSource, closesNext: boolean): Promise<Failure | undefined> {
     const statements = await this.#client.inSlices(this.#parse(source));
     if (statements instanceof Failure) return statements;
-    if (closesNext && disablesForeignKeys(statements.at(-1))) return foreignKeysOffIneffective;
+    const unused = closesNext ? this.#refuseUnusedSetting(statements) : undefined;
+    if (unused !== undefined) return unused;
     const isSelfContained = closesNext && this.#stream.isAutocommit;
     const script = isSelfContained ? withScriptJoined(statements) : undefined;
     for (const sql of script ?? withWritesJoined(statements)) {
@@ -493,18 +513,35 @@ export const isFinalRollback = ([first, ...others]: readonly StreamRequest[]): b
 export function* dependsOnClose(request: StreamRequest): Sliced<boolean> {
   if (request.type === 'sequence') return true;
   if (request.type !== 'execute' && request.type !== 'batch') return false;
-  const last = request.type === 'batch' ? request.steps.at(-1) : request;
-  const text = String(last?.statement.sql);
-  return /foreign_keys/i.test(text) && disablesForeignKeys((yield* splitSql(text))[0]);
+  // COMMIT and ROLLBACK may follow the last statement of a batch.
+  for (const { statement } of request.type === 'batch' ? request.steps.slice(-3) : [request]) {
+    const text = String(statement.sql);
+    const [sql] = /pragma/i.test(text) ? yield* splitSql(text) : [];
+    if (sql?.sets !== undefined && isChange(sql.sets, initialPragmas)) return true;
+  }
+  return false;
 }
 
-/** The index of the last request that runs SQL before `close`, or -1 if there is none. */
-const lastSqlBeforeClose = (requests: readonly StreamRequest[]): number => {
-  const close = requests.findIndex(({ type }) => type === 'close');
-  return requests.findLastIndex(
-    ({ type }, at) => at < close && (type === 'execute' || type === 'batch' || type === 'sequence'),
-  );
+/** The indexes of the last request that runs SQL before `close`, and of the settings before it. */
+const lastSqlBeforeClose = (requests: readonly StreamRequest[]): ReadonlySet<number> => {
+  const indexes = new Set<number>();
+  for (let at = requests.findIndex(({ type }) => type === 'close') - 1; at >= 0; at--) {
+    const type = requests[at]?.type;
+    if (type !== 'execute' && type !== 'batch' && type !== 'sequence') continue;
+    const isLoneSetting = isSettingRequest(requests[at]);
+    if (indexes.size === 0 || isLoneSetting) indexes.add(at);
+    if (!isLoneSetting) break;
+  }
+  return indexes;
 };
+
+const isSettingRequest = (request: StreamRequest | undefined): boolean =>
+  request?.type === 'execute' && /^\s*PRAGMA\s+\w+\s*=/i.test(String(request.statement.sql));
+
+const isSetting = (sql: ClassifiedSql | undefined): boolean => sql?.sets !== undefined;
+
+const roleOf = (sql: ClassifiedSql | undefined): Role =>
+  sql?.sets ?? (/^(?:begin|commit|rollback|savepoint)$/.test(sql?.kind ?? '') ? 'control' : 'use');
 
 const onlyStatementOf = (
   statements: readonly ClassifiedSql[] | Failure,

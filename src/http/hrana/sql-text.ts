@@ -2,10 +2,11 @@
 // stream instead of the database. This only routes statements. The authorizer still checks each.
 
 import { parametersMax, statementsMax } from '#base/limits.ts';
-import { isPragmaOn, pragmaRuleOf } from '#db/sql/pragmas.ts';
+import { isPragmaOn, type Pragma, pragmaRuleOf } from '#db/sql/pragmas.ts';
 import { classify } from '#db/sql/statement-class.ts';
 import { endsStatement } from '#db/sql/statement-text.ts';
-import { keywordOf, type Token, tokenFrom } from '#db/sql/tokenizer.ts';
+import { itemsOfToken, keywordOf, type Token, tokenFrom, tokensIn } from '#db/sql/tokenizer.ts';
+import { isSetting } from '#db/sql/unused-state.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
 
 /**
@@ -16,6 +17,8 @@ export type ClassifiedSql = {
   readonly text: string;
   /** The statements of a text that `joinStatements` built. */
   readonly parts?: readonly ClassifiedSql[];
+  /** Set if it is a pragma that only sets something for the connection. */
+  readonly sets?: Pragma | undefined;
 } & (
   | { readonly kind: 'read' | 'write' | 'savepoint' | 'commit' | 'rollback' | 'malformed' }
   | { readonly kind: 'begin'; readonly readOnly: boolean }
@@ -109,18 +112,6 @@ export function* parameterNames({
   return names;
 }
 
-/** The work of finding a token, for a `Pace`: one item, and one more for each 64 characters. */
-export const itemsOfToken = ({ start, end }: Token): number => 1 + ((end - start) >> 6);
-
-/** The tokens of a text, one at a time. */
-export function* tokensIn(text: string): Generator<Token> {
-  for (let token = tokenFrom(text, 0); token !== undefined; token = tokenFrom(text, token.end)) {
-    // As in SQLite, a comment that is not closed runs to the end of the text.
-    const isUnclosedComment = token.kind === 'illegal' && text.startsWith('/*', token.start);
-    if (!isUnclosedComment) yield token;
-  }
-}
-
 const classifyStatement = (script: string, scriptTokens: readonly Token[]): ClassifiedSql => {
   const offset = scriptTokens[0]?.start ?? 0;
   const text = script.slice(offset, scriptTokens.at(-1)?.end);
@@ -130,11 +121,13 @@ const classifyStatement = (script: string, scriptTokens: readonly Token[]): Clas
     end: Math.min(end, start + tokenLengthMax) - offset,
   }));
   const { access, verb, pragma, explained } = classify(text, tokens);
+  const sets = pragma !== undefined && isSetting(pragma) ? pragma : undefined;
   if (pragma !== undefined && !explained && pragmaRuleOf(pragma.name)?.withArgument === 'request') {
     const { name, argument } = pragma;
     const isOn = argument === undefined ? undefined : isPragmaOn(argument);
-    return { kind: 'setting', text, name, isOn };
+    return { kind: 'setting', text, name, isOn, sets };
   }
+  if (sets !== undefined) return { kind: 'read', text, sets };
   if (access === 'connection') return transactionControlOf(text, tokens);
   if (access === 'unknown') {
     // It will fail, and a reader can report that without a wait for the writer. But if tokens were

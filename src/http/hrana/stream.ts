@@ -15,6 +15,9 @@ import { unreachable } from '#base/invariant.ts';
 import { type Awaitable, andThen } from '#base/io/awaitable.ts';
 import { cryptoRandom } from '#base/io/random.ts';
 import { firstStepBytesMax } from '#base/limits.ts';
+import { findUnsetCounter, mayCallCounters, type UnsetCounter } from '#db/sql/counter-calls.ts';
+import type { Pragma } from '#db/sql/pragmas.ts';
+import { isChange } from '#db/sql/unused-state.ts';
 import { isDenial, isUnauthorizedSql } from '#http/service/caller.ts';
 import { type SqlRequest, TextTable } from '#http/service/data-request.ts';
 import { resultLostCode } from '#http/service/writes.ts';
@@ -39,6 +42,7 @@ import {
   type StreamCounters,
   withCounters,
   withOriginalColumnNames,
+  writtenOf,
 } from './counters.ts';
 import { type DataClient, type DataReply, failureOf } from './data-client.ts';
 import { Failure, type JsonOrFailure } from './messages.ts';
@@ -135,6 +139,9 @@ interface SendOptions {
 const initialState: IdleState = { pragmas: initialPragmas, counters: initialCounters };
 const autocommit: State = { kind: 'autocommit' };
 
+const defaultPragmasOf = (client: DataClient): readonly string[] =>
+  client.startsWithoutForeignKeys ? [] : initialPragmas;
+
 const stateFrom = ({ transaction, aborted }: SavedStream): State => {
   if (aborted === undefined) return transaction ? { kind: 'open', transaction } : autocommit;
   const reason = new Failure(aborted.code, aborted.message);
@@ -213,8 +220,7 @@ export class Stream {
 
   /** A new stream in autocommit mode. It takes no call to the leader. */
   static create(client: DataClient): Stream {
-    const pragmas = client.startsWithoutForeignKeys ? [] : initialPragmas;
-    return new Stream(client, { pragmas, counters: initialCounters });
+    return new Stream(client, { pragmas: defaultPragmasOf(client), counters: initialCounters });
   }
 
   /**
@@ -430,6 +436,11 @@ export class Stream {
     return 'reason' in this.#state ? this.#state.reason : undefined;
   }
 
+  /** Whether a setting has a value that neither this stream nor a new one has. */
+  wouldChange(pragma: Pragma): boolean {
+    return isChange(pragma, this.#pragmas) && isChange(pragma, defaultPragmasOf(this.#client));
+  }
+
   /** The text that `storeSql` has stored under `id`, or SQL_NOT_FOUND. */
   storedSql(id: number): string | Failure {
     return (
@@ -471,6 +482,9 @@ export class Stream {
     const canBegin = this.noteAutocommit() && this.closedError === undefined;
     // The stream's pragmas have to run between BEGIN and the first statement.
     if (!canBegin || !mayGoWithBegin(first) || this.#pragmaStatements().length > 0)
+      return yield* this.execute(begin);
+    // If the stream refused `first`, BEGIN would get the error.
+    if (callsCounters(first) && (await this.#findUnsetCounter([first])) !== undefined)
       return yield* this.execute(begin);
     yield* await this.#beginAndRun(first);
   }
@@ -774,8 +788,11 @@ export class Stream {
    * Runs data statements as a bulk step (protocol/bulk-step.ts), while the stream `holdsWriter`.
    * Returns the outputs of those that ran: at least one, and no failure before the last.
    */
-  async executeInBulk(statements: readonly BoundSql[]): Promise<readonly Output[]> {
+  async executeInBulk(all: readonly BoundSql[]): Promise<readonly Output[]> {
     if (this.closedError !== undefined) return [this.closedError];
+    // The statements before one that will be refused must run.
+    const unset = await this.#findUnsetCounter(all);
+    const statements = unset === undefined ? all : all.slice(0, Math.max(1, unset.at));
     const changesFrom = this.#changesSource;
     const reply = await this.#send('transaction-run', statements, { changesFrom, isBulk: true });
     if (reply.kind === 'refused') return [this.#handleStepRefusal(reply)];
@@ -968,6 +985,29 @@ export class Stream {
     bound: readonly BoundSql[],
     options: SendOptions = {},
   ): Promise<DataReply> {
+    const unset = this.#findUnsetCounter(bound);
+    if (unset === undefined) return this.#translateAndSend(kind, bound, options);
+    return andThen(unset, (found) => {
+      if (found === undefined) return this.#translateAndSend(kind, bound, options);
+      const refusal = refused('statement_refused', found.message);
+      this.#client.counted(failureOf(refusal), refusal.code);
+      if (kind === 'request') this.#client.attempt?.noteRefusal(refusal.message);
+      return Promise.resolve(refusal);
+    });
+  }
+
+  #findUnsetCounter(bound: readonly BoundSql[]): Awaitable<UnsetCounter | undefined> {
+    // After a script, the transaction's connection may know more than the stream.
+    if (this.#transaction?.hasRunScript || !bound.some(callsCounters)) return undefined;
+    const texts = bound.map(({ sql }) => sql.text);
+    return this.#client.inSlices(findUnsetCounter(texts, writtenOf(this.#counters)));
+  }
+
+  #translateAndSend(
+    kind: SqlRequest['kind'],
+    bound: readonly BoundSql[],
+    options: SendOptions,
+  ): Promise<DataReply> {
     const { changesFrom = 'stream' } = options;
     const translation = this.#client.inSlices(this.#translateAll(bound, changesFrom));
     return andThen(translation, (sql) => this.#sendSql(kind, sql, options));
@@ -1002,6 +1042,8 @@ export class Stream {
     return reply;
   }
 }
+
+const callsCounters = ({ sql }: BoundSql): boolean => mayCallCounters(sql.text);
 
 const onlyOutputOf = (results: readonly Output[] | Failure): Output =>
   results instanceof Failure ? results : (results[0] ?? emptyOutput);

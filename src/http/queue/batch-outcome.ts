@@ -43,6 +43,7 @@ const statementErrors: ReadonlySet<string> = new Set<QueueFault['code']>([
   'unauthenticated',
   'bad_request',
   'body_too_large',
+  'result_too_large',
 ]);
 
 /** Whether a retry may succeed. The idempotency key makes it safe. */
@@ -67,6 +68,7 @@ export function* batchOutcomeFrom(
   transaction: boolean,
 ): Sliced<BatchOutcome> {
   const faults = yield* parseStatementErrors(json);
+  // A leader of 1.7 keeps a write whose rows are too large.
   const firstError = [...faults.values()].find((fault) => !fault.startsWith(resultTooLargePrefix));
   if (error !== '') {
     // A batch without a log entry had no effect. Outside a transaction it may be partly applied.

@@ -3,6 +3,7 @@
 import type { Applied, ErrorCode } from '#base/errors.ts';
 import { invariant } from '#base/invariant.ts';
 import { statementsMax } from '#base/limits.ts';
+import { mayCallCounters } from '#db/sql/counter-calls.ts';
 import type { Caller } from '#http/service/caller.ts';
 import { type SqlRequest, TextTable } from '#http/service/data-request.ts';
 import type { Sql } from '#protocol/command.ts';
@@ -38,9 +39,15 @@ export interface BatchLimits {
   readonly bytes: number;
 }
 
-/** Its transaction or pragma would extend to other requests, and its VACUUM use their token. */
+/**
+ * Its transaction or pragma would extend to other requests, its VACUUM use their token, and its
+ * last_insert_rowid() name their rows.
+ */
 const needsOwnRequest = ({ atomic, texts }: QueuedWrite): boolean =>
-  atomic || texts.some((text) => /\b(?:begin|savepoint|pragma|vacuum)\b/i.test(text));
+  atomic ||
+  texts.some(
+    (text) => /\b(?:begin|savepoint|pragma|vacuum)\b/i.test(text) || mayCallCounters(text),
+  );
 
 const mayChangeSchema = /\b(?:create|drop|alter)\b/i;
 

@@ -95,8 +95,9 @@ export class UserResults {
     }
   }
 
-  #keyOf({ foreignKeys, doubleQuotedStrings }: AuthorizationOptions, text: string): string {
-    return `${this.#prefix},${foreignKeys ?? ''},${doubleQuotedStrings ?? ''},${text}`;
+  #keyOf(options: AuthorizationOptions, text: string): string {
+    const { foreignKeys = '', doubleQuotedStrings = '', withoutQuery = '' } = options;
+    return `${this.#prefix},${foreignKeys},${doubleQuotedStrings},${withoutQuery},${text}`;
   }
 }
 

@@ -8,6 +8,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { CodedError } from '#base/errors.ts';
 import { type Awaitable, andThen } from '#base/io/awaitable.ts';
+import { findUnsetCounter, mayCallCounters } from '#db/sql/counter-calls.ts';
 import { usesDbstat, withReadableTables } from '#db/sql/dbstat.ts';
 import { parameterize } from '#db/sql/parameterize.ts';
 import type { Backend, ReadSnapshot } from '#http/backend.ts';
@@ -92,9 +93,24 @@ export class RequestAuthorizer {
    * @throws CodedError `statement_refused`, `permission_denied`, or a refusal of the reader pool
    */
   authorize(running: RunningSql, connection?: AuthorizeOptions): Awaitable<AuthorizedSql> {
+    const { request, options, caller } = running;
+    // A stream, and the writer for a transaction, know what has run before.
+    if (!hasOwnConnection(request) || isHrana(options) || !request.texts.some(mayCallCounters))
+      return this.#authorize(running, connection);
+    return andThen(inSlices(caller.user, requireCounters(request)), () =>
+      this.#authorize(running, connection),
+    );
+  }
+
+  #authorize(running: RunningSql, connection?: AuthorizeOptions): Awaitable<AuthorizedSql> {
     const { request } = running;
     const { doubleQuotedStrings } = running.options;
-    const own = { foreignKeys: request.foreignKeys, doubleQuotedStrings };
+    const own = {
+      foreignKeys: request.foreignKeys,
+      doubleQuotedStrings,
+      withoutQuery: lacksQuery(running.checkAccess(), request.kind) || undefined,
+      ending: endingOf(running),
+    };
     const options = connection === undefined ? own : { ...own, ...connection };
     const analysis = request.statements.some(hasValues)
       ? this.#analyze(running, request, options)
@@ -206,6 +222,29 @@ export class RequestAuthorizer {
   }
 }
 
+/** A load is a script, which means what it would in SQLite, whatever it leaves unused. */
+const hasOwnConnection = ({ kind, transactionId }: SqlRequest): boolean =>
+  transactionId === undefined && (kind === 'execute' || kind === 'request' || kind === 'query');
+
+const endingOf = ({ request, options }: RunningSql): AuthorizationOptions['ending'] => {
+  if (!hasOwnConnection(request) || options.rqliteHabits === true) return undefined;
+  return isHrana(options) ? 'temporary' : 'connection';
+};
+
+/** @throws CodedError `statement_refused` */
+function* requireCounters({ texts, statements }: Sql): Sliced<void> {
+  const inOrder = [...new Set(statements.map(({ text }) => text))].map((at) => texts[at] ?? '');
+  const unset = yield* findUnsetCounter(inOrder, 'none');
+  if (unset !== undefined) throw new CodedError('statement_refused', unset.message);
+}
+
+/** Every other kind of request needs `query` anyway, or is a load. */
+const lacksQuery = (principal: Principal, kind: SqlRequest['kind']): boolean =>
+  kind === 'execute' && !principal.may('query');
+
+const readsWithoutQuery =
+  'This user lacks the permission query, which a statement needs to read a column or a table, or to change the schema other than by CREATE TABLE; an administrator can grant it';
+
 /** Binds the request to the rights that its statements need. @throws CodedError */
 const applyRights = (
   running: RunningSql,
@@ -242,6 +281,7 @@ const checkRights = (
     if (result.kind !== 'allowed') continue;
     const action = tables?.deniedAction(result);
     if (action !== undefined) throw denied(`The table rules of this user do not let it ${action}`);
+    if (result.isBlind !== true && lacksQuery(principal, kind)) throw denied(readsWithoutQuery);
     if (kind === 'describe' && result.access !== 'read') requirePermission(principal, 'execute');
     // VACUUM stops all writes and cannot be killed, so it has a permission of its own. A load stops
     // all writes anyway, and in a query VACUUM does nothing.

@@ -32,6 +32,7 @@ export class WriteRefused extends CodedError {}
 const limitErrors: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'bad_request',
   'body_too_large',
+  'result_too_large',
   'statement_refused',
   'statement_too_expensive',
   'schema_changed',

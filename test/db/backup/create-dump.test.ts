@@ -41,6 +41,28 @@ test('a dump of every kind of object loads into plain SQLite with the same conte
   assertSameContent(directory, loadDump(t, text));
 });
 
+test('a dump keeps rowids, and a whole one also user_version and application_id', async (t) => {
+  const directory = temporaryDirectory(t);
+  const tables = ['plain', 'keyed', 'descending', 'shadowed', 'moved'];
+  executeJson(writerIn(t, directory), [
+    `CREATE TABLE plain(a, b AS (a + 1)); CREATE TABLE keyed(a TEXT PRIMARY KEY);
+    CREATE TABLE descending(a INTEGER PRIMARY KEY DESC); CREATE TABLE shadowed(a, rowid);
+    CREATE TABLE moved(a UNIQUE); PRAGMA user_version = 7; PRAGMA application_id = -5`,
+    ...tables.map((name) => `INSERT INTO ${name}(a) VALUES (9), (8), (7)`),
+    ...tables.slice(0, -1).map((name) => `DELETE FROM ${name} WHERE a = 8`),
+  ]);
+  const loaded = loadDump(t, await dumpText(directory));
+  for (const name of tables) {
+    const rows = loaded.prepare(`SELECT oid || ':' || a FROM ${name} ORDER BY oid`).pluck().all();
+    assert.equal(rows.join(), name === 'moved' ? '1:9,2:8,3:7' : '1:9,3:7', name);
+  }
+  assert.equal(loaded.pragma('user_version', { simple: true }), 7);
+  assert.equal(loaded.pragma('application_id', { simple: true }), -5);
+  const partial = await dumpText(directory, ['plain']);
+  assert.doesNotMatch(partial, /user_version|application_id/);
+  assert.deepEqual(loadDump(t, partial).prepare('SELECT oid FROM plain').pluck().all(), [1, 3]);
+});
+
 test("a dump has rqlite's order: tables and rows by name, then other objects in creation order", async (t) => {
   const directory = temporaryDirectory(t);
   const writer = writerIn(t, directory);

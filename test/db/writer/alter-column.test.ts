@@ -13,7 +13,7 @@ test("a column's definition is replaced, and holds for later writes", (t) => {
   const db = new Replicas(
     t,
     `${petsSchema}; CREATE TABLE ticket(id, state text, CHECK (id > 0));
-    INSERT INTO ticket VALUES (1, NULL)`,
+    INSERT INTO ticket VALUES (1, 'new')`,
   );
   assert.equal(db.send([alter('ticket', 'state', "text NOT NULL DEFAULT 'open'")]), '[{}]');
   assert.equal(db.send([alter('main.Ticket', 'ID', 'REFERENCES owner ON DELETE CASCADE')]), '[{}]');
@@ -25,13 +25,35 @@ test("a column's definition is replaced, and holds for later writes", (t) => {
   assert.match(db.send(['INSERT INTO ticket VALUES (1, NULL)']), /NOT NULL/);
   assert.match(db.send(['INSERT INTO ticket(id) VALUES (9)']), /FOREIGN KEY/);
   db.send(['INSERT INTO ticket(id) VALUES (1)']);
-  assert.deepEqual(db.rows('SELECT state FROM ticket'), [[null], ['open']]);
+  assert.deepEqual(db.rows('SELECT state FROM ticket'), [['new'], ['open']]);
   db.send([
     alter('ticket', 'state', 'text'),
     'DELETE FROM owner',
     'INSERT INTO ticket(id) VALUES (NULL)',
   ]);
   assert.deepEqual(db.rows('SELECT * FROM ticket'), [[null, null]]);
+});
+
+test('NOT NULL and a foreign key are refused while a row violates them, on both replicas', (t) => {
+  const table = 'CREATE TABLE person(email text, boss)';
+  const db = new Replicas(t, `${petsSchema}; ${table}; INSERT INTO person VALUES (NULL, 9)`);
+  const notNull = /NOT NULL constraint failed: person\.email/;
+  for (const [sql, message] of [
+    [alter('person', 'email', 'text NOT NULL'), notNull],
+    [alter('person', 'Email', "integer NOT NULL DEFAULT 'x'"), notNull],
+    ["UPDATE sqlite_schema SET sql = replace(sql, 'email text', 'email text NOT NULL')", notNull],
+    [alter('person', 'boss', 'REFERENCES owner'), /FOREIGN KEY/],
+  ] as const) {
+    assert.match(db.send([sql]), message, sql);
+    assert.match(db.send([sql], { transaction: true }), message, sql);
+    assert.deepEqual(db.rows(sqlOf('person')), [[table]]);
+  }
+  db.begin();
+  assert.match(db.step([alter('person', 'email', 'text NOT NULL')]).text, notNull);
+  db.step(["UPDATE person SET email = 'ada' WHERE email IS NULL"]);
+  assert.equal(db.step([alter('person', 'email', 'text NOT NULL')]).text, '{}');
+  db.finish();
+  assert.deepEqual(db.rows('SELECT email FROM person'), [['ada']]);
 });
 
 test('rows keep their values under a new default, follow a new type or collation, and fire no trigger', (t) => {

@@ -314,14 +314,14 @@ test('several statements in one text run in order to the first error; the last o
   );
 });
 
-test('exceeding a result limit is an error, but the write is kept', (t) => {
+test('exceeding a result limit is an error, and a write is then refused', (t) => {
   const writer = writerIn(t, temporaryDirectory(t), { rowsMax: 2 });
   executeJson(writer, ['CREATE TABLE t(a)']);
-  assert.match(
-    executeJson(writer, ['INSERT INTO t VALUES(1),(2),(3) RETURNING a']),
-    /^\[\{"error":"result too large: more than 2 rows; select less, or raise db\.maxRows"\}\]$/,
+  assert.throws(
+    () => executeJson(writer, ['INSERT INTO t VALUES(1),(2),(3) RETURNING a']),
+    /at most 2 rows.*rolled back/,
   );
-  assert.match(executeJson(writer, ['SELECT count(*) FROM t'], { render: 17 }), /\[\[3\]\]/);
+  assert.match(executeJson(writer, ['SELECT count(*) FROM t'], { render: 17 }), /\[\[0\]\]/);
   const small = writerIn(t, temporaryDirectory(t), { bytesMax: 20 });
   assert.equal(
     executeJson(small, ["SELECT 'a text of more than twenty bytes'"], { render: 17 }),

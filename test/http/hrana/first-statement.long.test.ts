@@ -35,7 +35,7 @@ test('the results are the same with a leader that ignores the statement, as 1.2 
     follower.backend.forward = via;
     calls.forward = 0;
     const counters = execute(`SELECT (${ids}), last_insert_rowid(), changes(), total_changes()`);
-    const requests = [execute('UPDATE t SET id = 1'), request, counters, { type: 'close' }];
+    const requests = [execute('REPLACE INTO t VALUES (1)'), request, counters, { type: 'close' }];
     return { results: await new HranaClient([follower]).send(...requests), count: calls.forward };
   };
   for (const [request, code, savedCalls] of [

@@ -411,11 +411,12 @@ test('a batch reports one error, which tells whether it has committed', async (c
   const large = 'UPDATE parent SET v = v RETURNING zeroblob(20000000)';
   const orphan = ['PRAGMA defer_foreign_keys=ON', 'INSERT INTO child VALUES (9)'];
   for (const [texts, errors, idsAfter] of [
-    [[large, insert(2), insert(1)], '3 SQLITE_CONSTRAINT', '1'],
+    [[large, insert(2), insert(1)], '0 RESPONSE_TOO_LARGE', '1'],
+    [[insert(2), insert(1), large], '2 SQLITE_CONSTRAINT', '1'],
     [['SAVEPOINT s', insert(2), ...orphan], '5 SQLITE_CONSTRAINT', '1'],
     [['SAVEPOINT s', insert(2), 'RELEASE other'], '3 SQLITE_ERROR', '1'],
-    [[large, large, insert(2)], '1 RESPONSE_TOO_LARGE', '1,2'],
-    [['SAVEPOINT s', ...orphan, 'RELEASE s', insert(9)], '', '1,2,9'],
+    [[large, large, insert(2)], '0 RESPONSE_TOO_LARGE', '1'],
+    [['SAVEPOINT s', ...orphan, 'RELEASE s', insert(9)], '', '1,9'],
   ] as const) {
     const [result] = await db.send(batch(texts));
     const stepErrors = result?.response?.result?.step_errors ?? assert.fail();
@@ -458,7 +459,7 @@ test('last_insert_rowid(), changes() and total_changes() follow a stream as they
   local.exec(`${record};`.repeat(4));
   const log = "SELECT group_concat(seen) || sql FROM log, sqlite_schema WHERE name = 'log'";
   assert.equal(await db.value(log), local.prepare(log).pluck().get());
-  assert.equal(await connect().value(counters), '0 changes() 0 0');
+  assert.equal(await connect().run(counters), 'SQLITE_AUTH');
 });
 
 test('changes() is that of the last write, however statements are grouped into calls', async (context) => {
@@ -589,18 +590,19 @@ test('outside a transaction a stream survives the loss of what the leader keeps'
   const stateAt = async (server: TestApiServer, baton: string): Promise<string> => {
     const db = new HranaClient([server]);
     db.baton = baton;
-    const rowid = await db.value('SELECT last_insert_rowid()');
+    const [result] = await db.send(execute('SELECT last_insert_rowid()'));
+    const rowid = result?.error?.code ?? result?.response?.result?.rows?.[0]?.[0]?.value;
     return `${String(rowid)} ${String(await db.value('PRAGMA foreign_keys'))}`;
   };
   for (const [texts, kept, afterLoss] of [
-    [[large], '0 1', '0 1'],
+    [[large], 'SQLITE_AUTH 1', 'SQLITE_AUTH 1'],
     [[insert(2), large, ids], '2 1', '2 1'],
     [[`${insert(3)} RETURNING zeroblob(2000000)`], '3 1', '3 1'],
     [['PRAGMA foreign_keys=off', insert(4)], '4 0', '4 0'],
-    [['PRAGMA foreign_keys=off', large], '0 0', '0 0'],
+    [['PRAGMA foreign_keys=off', large], 'SQLITE_AUTH 0', 'SQLITE_AUTH 0'],
     // The baton is sent before the last step, and an earlier rowid would name the wrong row.
-    [[insert(5), large, insert(6)], '6 1', '0 1'],
-    [['BEGIN READONLY', large, 'COMMIT'], '0 1', '0 1'],
+    [[insert(5), large, insert(6)], '6 1', 'SQLITE_AUTH 1'],
+    [['BEGIN READONLY', large, 'COMMIT'], 'SQLITE_AUTH 1', 'SQLITE_AUTH 1'],
   ] as const) {
     const baton = await batonAfter(...texts);
     assert.equal(await stateAt(restarted, baton), afterLoss, texts.join());

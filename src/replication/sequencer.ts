@@ -112,7 +112,7 @@ export interface SequencerOptions {
   readonly residentBytesMax: number;
   /**
    * `db.transactionBlockMs`: how long a held transaction may keep other writes waiting
-   * between its steps, in total.
+   * in one pause between its steps, and in all of them unless its work has earned more.
    */
   readonly blockMsMax: number;
 }
@@ -158,6 +158,8 @@ interface Holding {
   runningMs: number;
   /** The total time between its steps during which other requests waited. */
   blockingMs: number;
+  /** The part of that since its last step. */
+  pauseMs: number;
 }
 
 /** The batch is in the log, and its transaction is open. */
@@ -180,6 +182,12 @@ const barriersMax = 16_384;
 const barrierDeadlineMs = 30_000;
 /** A deposed leader lets a request finish within this time, which is cheaper than a new writer. */
 const deposedGraceMs = 100;
+/**
+ * The writer's work for a held transaction earns it pauses, up to a multiple of `blockMsMax`.
+ * Sending, parsing and authorizing many rows takes several times as long as executing them, and all
+ * of that happens between two steps.
+ */
+const earnedPauses = { msPerRunningMs: 10, blockLimitsMax: 4 };
 
 /** Whether the time from proposing a command to applying it counts against its user's share. */
 const chargedUntilApplied: Readonly<Record<CommandKind, boolean>> = {
@@ -767,6 +775,7 @@ export class Sequencer {
       lastTickMs: nowMs,
       runningMs: 0,
       blockingMs: 0,
+      pauseMs: 0,
     };
     this.#state = state;
     this.#writer.begin(holder.request, this.#beginStep(state, holder));
@@ -783,6 +792,7 @@ export class Sequencer {
 
   #beginStep(state: Holding, step: PendingWrite): StepDone {
     state.step = step;
+    state.pauseMs = 0;
     this.#startedCount += 1;
     return (reply, lost) => {
       if (this.#state !== state) return;
@@ -829,10 +839,15 @@ export class Sequencer {
 
   /** A client's pause between two steps harms only requests that wait, so it counts only then. */
   #watchIdleHold(state: Holding, elapsedMs: number): void {
-    if (this.#queue.size > 0 || this.#barriers.length > 0) state.blockingMs += elapsedMs;
+    if (this.#queue.size === 0 && this.#barriers.length === 0) return;
+    state.blockingMs += elapsedMs;
+    state.pauseMs += elapsedMs;
     const { blockMsMax } = this.#options;
-    if (state.blockingMs <= blockMsMax) return;
-    const message = `it kept other writes waiting for more than ${blockMsMax} ms (db.transactionBlockMs)`;
+    const { msPerRunningMs, blockLimitsMax } = earnedPauses;
+    const earnedMs = Math.min(msPerRunningMs * state.runningMs, blockLimitsMax * blockMsMax);
+    if (state.pauseMs <= blockMsMax && state.blockingMs <= blockMsMax + earnedMs) return;
+    const limitMs = blockMsMax + (state.pauseMs > blockMsMax ? 0 : Math.floor(earnedMs));
+    const message = `it kept other writes waiting for more than ${limitMs} ms (db.transactionBlockMs)`;
     this.#queue.deferHolds(state.holder.request.user);
     this.rollBackHeld(refused('timeout', message));
   }

@@ -335,3 +335,51 @@ test('after a transaction has timed out, the further ones of its client go last'
   sequencer.advance();
   assert.deepEqual(replies, ['hung', 'hung timed out', 'app', 'live']);
 });
+
+/** The pauses after which a transaction is rolled back, if it repeats this step and pause. */
+const pausesUntilTimeout = (stepMs: number, pauseMs: number): number => {
+  const cluster = createCluster();
+  const { raft } = cluster.add('a', bootstrapContents(['a'])).node;
+  cluster.elect('a');
+  const reply = { kind: 'outcome', index: 0, outcome: noResults } as const;
+  let [nowMs, pausedMs, lostCode] = [0, 0, ''];
+  let finishStep: () => void = assert.fail;
+  const sequencer = openSequencer(raft, () => nowMs, {
+    begin: (_request, done) => done(reply),
+    run: (_request, done) => {
+      finishStep = () => done(reply);
+    },
+    usage: () => ({ ticket: 0, cpuMs: 0, residentBytes: 0 }),
+    rollback: () => undefined,
+  });
+  sequencer.writerReady({ index: raft.lastIndex, term: raft.softState.term });
+  const limit = { ms: 60_000, name: 'limit' };
+  const request = { user: 'app', requestId: '', command: Buffer.of(1), render: 1, limit };
+  const step = { ...request, deadlineMs: 30_000 };
+  const ignore = (): void => undefined;
+  sequencer.hold(step, ignore, ({ code }) => {
+    lostCode = code;
+  });
+  sequencer.advance();
+  sequencer.submit(step, () => assert.fail('the waiting write must not expire'));
+  while (lostCode === '') {
+    sequencer.runHeld(step, ignore);
+    nowMs += stepMs;
+    sequencer.tick();
+    finishStep();
+    for (const endMs = nowMs + pauseMs; nowMs < endMs && lostCode === ''; pausedMs += 100) {
+      nowMs += 100;
+      sequencer.tick();
+    }
+  }
+  assert.equal(lostCode, 'timeout');
+  return pausedMs;
+};
+
+for (const [what, stepMs, pauseMs, expectedMs] of [
+  ['a transaction without work may pause for 5 s in total', 0, 1000, 5100],
+  ["the writer's work earns ten times as much in pauses", 50, 1000, 10_600],
+  ['work earns at most 20 s', 500, 1000, 25_100],
+  ['a client that hangs after much work still gets 5 s', 3000, 60_000, 5100],
+] as const)
+  test(what, () => assert.equal(pausesUntilTimeout(stepMs, pauseMs), expectedMs));

@@ -14,7 +14,7 @@ import tempfile
 import time
 import urllib.error
 import urllib.request
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
 import sqlalchemy as sa
@@ -116,6 +116,27 @@ def check_pandas(url):
             text = f"{error} {error.__cause__}"
             assert any(part in text for part in reason.split("|")), text[:500]
         pandas.testing.assert_frame_equal(pandas.read_sql("frame", engine), old)
+    check_large_frame(pandas, engine)
+
+
+def check_large_frame(pandas, engine):
+    """A load must not be rolled back for the time that another client has waited for it."""
+    count = 100_000
+    frame = pandas.DataFrame({"n": range(count), "x": 0.5, "s": [f"row {n}" for n in range(count)]})
+
+    def load():
+        for _ in range(5):
+            start = time.monotonic()
+            frame.to_sql("large", engine, if_exists="replace", index=False)
+            print(f"to_sql of {count} rows: {time.monotonic() - start:.1f} s")
+            assert pandas.read_sql("SELECT count(*) AS n FROM large", engine).n[0] == count
+
+    with ThreadPoolExecutor(1) as threads:
+        loading = threads.submit(load)
+        while wait([loading], timeout=0.5).not_done:
+            with engine.begin() as connection:
+                connection.exec_driver_sql("UPDATE frame SET n = n + 1")
+        loading.result()
 
 
 OPTUNA_WORKER = """

@@ -62,7 +62,7 @@ export const parameterSchemas = {
   key: Type.String({ description: 'Return only the value at this dotted path.' }),
   fmt: oneOf(['binary', 'sql', 'delete'], 'A database file or SQL text.'),
   compress: flag('Compress the response with gzip.'),
-  vacuum: flag('Omit free pages.'),
+  vacuum: Type.String({ description: 'With false, keep free space and the deleted data in it.' }),
   tables: Type.String({ description: 'Comma-separated tables to include.' }),
   from: integer('The log index at which the stream starts.'),
   history: Type.String({ description: 'The history of the last message that was processed.' }),
@@ -248,7 +248,8 @@ export const parametersFrom = (query: Query) => ({
   /** The format of a backup. */
   format: choose(['sql', 'delete'], query.fmt) ?? ('file' as const),
   compress: query.compress !== undefined,
-  vacuum: query.vacuum !== undefined,
+  /** Undefined if absent. Only an explicit `false` lets deleted data leave the node. */
+  vacuum: query.vacuum === undefined ? undefined : !/^(?:false|0)$/i.test(query.vacuum),
   /** The tables to include; empty for all. */
   tables:
     query.tables

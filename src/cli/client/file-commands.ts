@@ -10,19 +10,20 @@ const backup = clientCommand('backup')
   .description('save the database of a running cluster as a SQLite file')
   .argument('<FILE>', 'the file to write or replace, or - for standard output')
   .option('--gzip', 'compress the file')
-  .option('--vacuum', 'omit free pages')
+  .option('--vacuum', 'omit free space, which holds deleted data; this is the default')
+  .option('--no-vacuum', 'copy all pages, which is faster and needs half the disk space')
   .option('--local', "ask no leader, and save this node's data, which may lack recent writes")
   .addHelpText('after', '\nExample: stockade backup before-upgrade.sqlite')
   .action((file, options) => {
     const query = [
       options.gzip && 'compress',
-      options.vacuum && 'vacuum',
+      options.vacuum === false ? 'vacuum=false' : 'vacuum',
       options.local && 'noleader',
     ]
       .filter(Boolean)
       .join('&');
     return withClient(options, (client) =>
-      saveBackup(client, `/db/backup${query && '?'}${query}`, file, async (download) => {
+      saveBackup(client, `/db/backup?${query}`, file, async (download) => {
         const { rows, digest } = await verifyBackupFile(download);
         inform(`verified: ${rows} rows, content hash ${digest}`);
       }),

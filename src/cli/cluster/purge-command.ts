@@ -81,10 +81,17 @@ const purge = async (node: AdminClient['node'], waitMs: number): Promise<void> =
   printList('Deleted data can remain in:', steps.remaining);
   printList('A purge does not reach:', beyondReach);
   const unconfirmed = names.filter((name) => !erased.includes(name));
-  if (unconfirmed.length === 0) return;
-  throw new CodedError('not_ready', `the purge is not confirmed by ${unconfirmed.join(', ')}`, {
-    hint: 'Remove the cause, and run it again.',
-  });
+  if (unconfirmed.length > 0) {
+    throw new CodedError('not_ready', `the purge is not confirmed by ${unconfirmed.join(', ')}`, {
+      hint: 'Remove the cause, and run it again.',
+    });
+  }
+  if (vacuum.hasStaleData !== true) return;
+  throw new CodedError(
+    'not_ready',
+    'the purge has finished, but rows without their parent or stale full-text indexes can still hold deleted data',
+    { hint: 'Delete the rows and rebuild the indexes that it has listed, and run it again.' },
+  );
 };
 
 const printList = (heading: string, items: readonly string[]): void => {

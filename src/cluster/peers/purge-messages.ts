@@ -17,6 +17,8 @@ export const purgeResultSchema = Type.Object({
   index: count(),
   /** For the operator: where deleted data may stay by design, and until when. */
   remaining: Type.Array(Type.String(), { maxItems: 16 }),
+  /** `remaining` names orphans or stale indexes, which the operator must clean. 1.7 omits it. */
+  hasStaleData: Type.Optional(Type.Boolean()),
 });
 
 export type PurgeStep = Type.Static<typeof purgeStepSchema>;

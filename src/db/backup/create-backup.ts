@@ -1,11 +1,11 @@
 // Creates a backup as a SQLite file without the cluster's members and users. Unless it is vacuumed,
-// deleted rows may remain in free pages. Runs in a separate process.
+// deleted rows may remain in its free space. Runs in a separate process.
 
-import { CodedError } from '#base/errors.ts';
+import { CodedError, messageOf } from '#base/errors.ts';
 import { openUnlinked, type UnlinkedFile } from '#base/io/large-file.ts';
 import type { CopyHooks } from '#db/snapshot/copy-database.ts';
 import { findPageDamageQuickly } from '#db/snapshot/find-damage.ts';
-import { type Engine, noBindings } from '#db/sqlite/connection.ts';
+import { type Engine, noBindings, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { damageAdvice } from '#db/sqlite/damage.ts';
 import { openBackupCopy } from './backup-copy.ts';
 import { type BackupSource, newBackupPath, removeBackupFile } from './backup-path.ts';
@@ -30,7 +30,7 @@ export const damagedDatabaseError = (damage: string): CodedError =>
     hint: `Take the backup from another node; ${damageAdvice}`,
   });
 
-/** Pages are copied verbatim, so corruption would otherwise surface only at restore. */
+/** Corruption would otherwise surface only at restore, or a vacuum would hide it. */
 const requireIntact = (engine: Engine): void => {
   const damage = findPageDamageQuickly(engine);
   if (damage !== undefined) throw damagedDatabaseError(damage);
@@ -64,6 +64,14 @@ export const writeBackup = async (
   }
 };
 
+const lacksSpace = (error: unknown): boolean =>
+  error instanceof CodedError
+    ? error.code === 'disk_full'
+    : sqlErrorFrom(error)?.code === 'SQLITE_FULL';
+
+const noVacuumHint =
+  'Free some space, or pass --no-vacuum (?vacuum=false), which needs half as much, but leaves deleted data in the file.';
+
 /** As {@link writeBackup}, to a temporary file. */
 export const createBackup = async (
   source: BackupSource,
@@ -72,11 +80,14 @@ export const createBackup = async (
   const path = newBackupPath(source);
   const edit = (copy: Engine): void => {
     dropInternalTables(copy);
-    if (!vacuum) requireIntact(copy);
+    requireIntact(copy);
   };
   try {
     await writeBackup(source, path, { vacuum, edit });
     return openUnlinked(path, source.files);
+  } catch (cause) {
+    if (!vacuum || !lacksSpace(cause)) throw cause;
+    throw new CodedError('disk_full', messageOf(cause), { hint: noVacuumHint, cause });
   } finally {
     removeBackupFile(path, source.files);
   }

@@ -52,7 +52,8 @@ export const backupRoutes: FastifyPluginAsyncTypebox = async (app) => {
 const sendBackup = async (request: FastifyRequest, reply: FastifyReply): Promise<unknown> => {
   const { backend } = request.server.services;
   const { format, vacuum, tables, compress, noLeader, redirect } = request.state.parameters;
-  if (format !== 'file' && vacuum) throw new CodedError('bad_request', 'invalid backup format');
+  if (format !== 'file' && vacuum === true)
+    throw new CodedError('bad_request', 'invalid backup format');
   // The length of these formats is not known in advance, and HTTP/1.0 has no chunked encoding.
   if (request.raw.httpVersion === '1.0' && (format === 'sql' || compress)) {
     throw new CodedError('bad_request', 'Over HTTP/1.0 a truncated backup would look complete', {
@@ -70,7 +71,7 @@ const sendBackup = async (request: FastifyRequest, reply: FastifyReply): Promise
     throw new CodedError('replica_differs', "This node's data differs from the other replicas");
   }
   const source = await backend.backup(
-    { format: format === 'sql' ? 'sql' : 'file', vacuum, tables, compress },
+    { format: format === 'sql' ? 'sql' : 'file', vacuum: vacuum ?? true, tables, compress },
     noLeader,
   );
   const chunks = whileAllowed(reply, source.chunks);

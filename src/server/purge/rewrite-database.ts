@@ -42,15 +42,15 @@ export const rewriteDatabase = async (node: RaftNode, waitMs: number): Promise<P
   // Only now do the indexes show what optimizing has left.
   const remnants = await findRemnants(node, waitMs);
   const { hasSamples, keys } = remnants;
-  const remaining = [
-    ...describeRemaining(remnants, node.effects.clock.wallMs()),
-    ...(await compareIndexes(node, remnants)),
-    ...(await findOrphans(node, remnants)),
-  ];
+  const notes = describeRemaining(remnants, node.effects.clock.wallMs());
+  const staleIndexes = await compareIndexes(node, remnants);
+  const { orphans, uncheckedTables } = await findOrphans(node, remnants);
+  const stale = [...staleIndexes, ...orphans];
   await evictExpiredKeys(node, keys.requestsToEvict);
   if (hasSamples) await replicate(node, 'ANALYZE', encodeMaintenance('optimize'));
   const index = await replicate(node, 'VACUUM', encodePurge());
-  return { index, remaining: [...remaining, ...describeKeptResults(node)] };
+  const remaining = [...notes, ...stale, ...uncheckedTables, ...describeKeptResults(node)];
+  return { index, remaining, hasStaleData: stale.length > 0 };
 };
 
 /** A member that has never connected announces nothing, and cannot confirm the purge anyway. */
@@ -107,7 +107,7 @@ const compareIndexes = async (
 };
 
 /** A DELETE with foreign keys off does not cascade, and so leaves the rows that belong to it. */
-const findOrphans = async (node: RaftNode, { childTables }: Remnants): Promise<string[]> => {
+const findOrphans = async (node: RaftNode, { childTables }: Remnants) => {
   const found: string[] = [];
   const unchecked: string[] = [];
   for (const table of childTables) {
@@ -117,15 +117,16 @@ const findOrphans = async (node: RaftNode, { childTables }: Remnants): Promise<s
     if (problem !== undefined) unchecked.push(`${table} (${problem})`);
     else if (rows.length > 0) found.push(describeOrphans(table, rows));
   }
-  const remaining: string[] = [];
+  const orphans: string[] = [];
+  const uncheckedTables: string[] = [];
   if (found.length > 0) {
-    remaining.push(
+    orphans.push(
       `rows that have lost their parent, until you delete them and purge again: ${found.join('; ')}. PRAGMA foreign_key_check lists them all`,
     );
   }
   if (unchecked.length > 0)
-    remaining.push(`tables whose foreign keys could not be checked: ${unchecked.join(', ')}`);
-  return remaining;
+    uncheckedTables.push(`tables whose foreign keys could not be checked: ${unchecked.join(', ')}`);
+  return { orphans, uncheckedTables };
 };
 
 /** A row has the total count, the parent table, and a rowid unless the table has none. */

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
 import Database from 'better-sqlite3';
-import { CodedError } from '#base/errors.ts';
+import { CodedError, describeFailure } from '#base/errors.ts';
 import { systemFiles } from '#base/io/file-system.ts';
 import type { UnlinkedFile } from '#base/io/large-file.ts';
 import { verifyBackupFile } from '#db/backup/backup-state.ts';
@@ -82,7 +82,10 @@ test('no backup starts without enough disk space', async (t) => {
   const files = { ...systemFiles, space: () => ({ freeBytes: 1000, totalBytes: bsize * blocks }) };
   await assert.rejects(
     createBackup({ dataDirectory: directory, ...effects, files }, true),
-    (error) => error instanceof CodedError && error.code === 'disk_full',
+    (error) =>
+      error instanceof CodedError &&
+      error.code === 'disk_full' &&
+      describeFailure(error).includes('--no-vacuum'),
   );
   assert.deepEqual(readdirSync(join(directory, 'backups')), []);
 });
@@ -98,10 +101,12 @@ test('a corrupt page fails the backup, with or without virtual columns', async (
     const bytes = readFileSync(path);
     const page = bytes.indexOf('the mark') & ~4095;
     writeFileSync(path, bytes.fill(0xff, page, page + 4096));
-    await assert.rejects(
-      createBackup({ dataDirectory, ...effects }, false),
-      /of this node is damaged/,
-    );
+    for (const vacuum of [false, true]) {
+      await assert.rejects(
+        createBackup({ dataDirectory, ...effects }, vacuum),
+        /of this node is damaged/,
+      );
+    }
   }
 });
 

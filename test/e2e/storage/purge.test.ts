@@ -220,17 +220,17 @@ test('a full-text index whose deleted terms survive optimize is rebuilt, or name
     ]);
   }
   await cluster.execute(0, ['DELETE FROM person WHERE id > 0']);
-  const purge = async (): Promise<string> => {
+  const purge = async (succeeds = true): Promise<string> => {
     const { code, stdout, stderr } = await stockade([
       'purge',
       '--force',
       '--data',
       cluster.directory,
     ]);
-    assert.equal(code, 0, stdout + stderr);
+    assert.equal(code === 0, succeeds, stdout + stderr);
     return stdout;
   };
-  assert.match(await purge(), /virtual tables bare, until.*indexes partial, which differ/s);
+  assert.match(await purge(false), /virtual tables bare, until.*indexes partial, which differ/s);
   assert.notDeepEqual(await search(cluster.directory), {});
   const counts = Object.keys(indexes).map((name) => `(SELECT count(*) FROM ${name}('kept'))`);
   assert.deepEqual(await cluster.query(0, `SELECT ${counts.join()}`), [[1, 1, 0, 1]]);
@@ -239,15 +239,15 @@ test('a full-text index whose deleted terms survive optimize is rebuilt, or name
   assert.deepEqual(await search(cluster.directory), {});
 });
 
-test('stale indexes and orphans are named, and the guide erases rows that cascade', async (t) => {
+test('stale indexes and orphans fail a purge, and the guide erases rows that cascade', async (t) => {
   const cluster = await Cluster.startWith(keysOff, [], 1);
   t.after(() => cluster.stop());
-  const run = async (args: readonly string[]): Promise<string> => {
+  const run = async (args: readonly string[], succeeds = true): Promise<string> => {
     const { code, stdout, stderr } = await stockade([...args, '--data', cluster.directory]);
-    assert.equal(code, 0, stdout + stderr);
+    assert.equal(code === 0, succeeds, stdout + stderr);
     return stdout;
   };
-  const purge = () => run([...purgeArgs, '--force']);
+  const purge = (succeeds = true) => run([...purgeArgs, '--force'], succeeds);
   const indexes = { replaced: 'fts5', plain: 'fts5', old: 'fts4' };
   await cluster.execute(0, [
     'CREATE TABLE person(id INTEGER PRIMARY KEY, email)',
@@ -272,17 +272,19 @@ test('stale indexes and orphans are named, and the guide erases rows that cascad
   ]);
   await run(deleteArgs);
   assert.deepEqual(await cluster.query(0, 'SELECT person FROM visit'), [[2], [3]]);
-  const output = await purge();
+  const output = await purge(false);
   t.diagnostic(output);
   assert.match(output, /n1: purged, except/);
   const differing = /indexes (.*), which differ/.exec(output)?.[1]?.split(', ');
   assert.deepEqual(differing?.sort(), Object.keys(indexes).sort());
   assert.match(output, /lost their parent.* 1 in visit \(rowid 2 without person\); 1 in tag/);
 
-  await cluster.execute(0, [
-    'DELETE FROM visit WHERE rowid = 2; DELETE FROM tag',
-    ...Object.keys(indexes).map((name) => `INSERT INTO ${name}(${name}) VALUES ('rebuild')`),
-  ]);
+  await cluster.execute(
+    0,
+    Object.keys(indexes).map((name) => `INSERT INTO ${name}(${name}) VALUES ('rebuild')`),
+  );
+  assert.doesNotMatch(await purge(false), /which differ/);
+  await cluster.execute(0, ['DELETE FROM visit WHERE rowid = 2; DELETE FROM tag']);
   assert.match(await purge(), /n1: purged\n/);
   assert.deepEqual(await search(cluster.directory), {});
 

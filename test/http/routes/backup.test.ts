@@ -92,9 +92,25 @@ test('a backup is a valid SQLite database without internal tables', async (conte
     assert.deepEqual(database.prepare('SELECT a FROM t').pluck().all(), ['one', "it's"], path);
     assert.equal(bytes.includes('_stockade_'), false, path);
   }
-  const plain = await download(apiServer, '/db/backup');
+  const plain = await download(apiServer, '/db/backup?vacuum=false');
   const compact = await download(apiServer, '/db/backup?vacuum');
   assert.ok(compact.bytes.length < plain.bytes.length / 2);
+});
+
+test('a backup has no deleted values unless asked, and keeps every rowid', async (context) => {
+  const apiServer = await openWithRows(context);
+  const body = JSON.stringify([
+    'CREATE TABLE person AS SELECT iif(column1 % 2, hex(zeroblob(2)), upper(column2)) AS name ' +
+      "FROM (VALUES (1, ''), (2, 'erased'), (3, ''), (4, 'erased'), (5, ''))",
+    'DELETE FROM person WHERE rowid % 2 = 0',
+  ]);
+  await apiServer.send('POST', '/db/execute', { user: 'admin', body });
+  for (const query of ['', '?fmt=delete', '?vacuum', '?vacuum=false']) {
+    const { bytes } = await download(apiServer, `/db/backup${query}`);
+    assert.equal(bytes.includes('ERASED'), query === '?vacuum=false', query);
+    const rowids = openDatabase(context, bytes).prepare('SELECT rowid FROM person').pluck().all();
+    assert.deepEqual(rowids, [1, 3, 5], query);
+  }
 });
 
 test('a backup can be compressed, a SQL dump, or limited to some tables', async (context) => {

@@ -142,12 +142,22 @@ export class Leftovers {
   async free(): Promise<void> {
     this.#nextMeasureMs = Infinity;
     await returnMemory(collectGarbage);
-    if (this.#measure() > this.#bytesMax / 2) {
-      this.#emptyCaches();
-      await returnMemory(shrinkHeap);
-      this.#baseBytes = process.memoryUsage.rss();
-    }
+    if (this.#measure() > this.#bytesMax / 2) await this.#shrink();
     this.#nextMeasureMs = 0;
+  }
+
+  /** Returns garbage and caches, however little. It does nothing while memory is being freed. */
+  async freeAll(): Promise<void> {
+    if (this.#nextMeasureMs === Infinity) return;
+    this.#nextMeasureMs = Infinity;
+    await this.#shrink();
+    this.#nextMeasureMs = 0;
+  }
+
+  async #shrink(): Promise<void> {
+    this.#emptyCaches();
+    await returnMemory(shrinkHeap);
+    this.#baseBytes = process.memoryUsage.rss();
   }
 
   #measure(): number {

@@ -37,6 +37,7 @@ export const apiServerChecks: ChildChecks<ApiService, NodeService & HostService>
     replaceUsers: shapeOf(usersReplySchema),
     analyze: shapeOf(Type.Array(resultSchema)),
     reload: shapeOf(text),
+    freeGarbage: ignored,
     readerExceededBudget: ignored,
     chargeTemporaryFiles: ignored,
     ping: shapeOf(fields({ readerFailure: text, isStalled: flag })),

@@ -217,6 +217,10 @@ const openApiServer = async (
   return {
     apiServer,
     readers,
+    freeGarbage: () => {
+      readers.freeGarbage();
+      void leftovers.freeAll();
+    },
     samples: () => [
       ...apiServer.samples(),
       ...metrics.samples(),

@@ -21,6 +21,7 @@ export interface RunningApiServer {
   readonly apiServer: ApiServer;
   readonly setView: (view: ViewPush) => void;
   readonly readers: ReaderPool;
+  readonly freeGarbage: () => void;
   readonly samples: () => readonly Sample[];
   readonly expiries: () => Expiries;
   readonly tokenUses: () => TokenUses;
@@ -83,6 +84,8 @@ export const createApiService = (
     /** Reloads certificates and describes what changed. */
     reload: () => started().reload(),
 
+    /** The node is near its memory budget. */
+    freeGarbage: () => running?.freeGarbage(),
     /** The node is killing this process, which may be a reader of another server. */
     readerExceededBudget: ({ pid, size }: { pid: number; size: 'large' | 'small' }) =>
       running?.readers.endForBudget(pid, size),

@@ -1,7 +1,7 @@
-// Keeps the processes of a node within its memory budget, by ending the work that holds the most: a
-// process that an API server started for requests, or a write that is not in the log yet. Raft, the
-// applying of entries and the node's own jobs are never stopped. If they need more, an alarm says
-// so.
+// Keeps the processes of a node within its memory budget. They first free their garbage. If that is
+// too little, the work that holds the most is ended: a process that an API server started for
+// requests, or a write that is not in the log yet. Raft, the applying of entries and the node's own
+// jobs are never stopped. If they need more, an alarm says so.
 
 import type { ProcessMemory } from '#base/io/proc.ts';
 import type { Alarms } from '#base/telemetry/alarms.ts';
@@ -16,6 +16,18 @@ const stopShare = 0.9;
 const largeBytes = 48 * mib;
 /** Even then, this many small readers remain, or no statement could run. */
 const smallReadersMin = 2;
+
+/** Within the budget, the processes get this long to free garbage, and are asked this often. */
+const [freeingMs, freeIntervalMs] = [2000, 250];
+/** Work with this share of the budget gets no such time, because it is no garbage, and may grow. */
+const urgentShare = 0.25;
+/**
+ * Work has caused a shortage if it has grown by more than the garbage that a process may keep, and
+ * by this share of what all processes have.
+ */
+const cause = { bytesMin: 64 * mib, shareMin: 1 / 3 };
+/** Growth up to this size is the start of a process. */
+const startedBytes = 32 * mib;
 
 /** About the rate at which two cores fill new memory. Polls are too close for it to overshoot. */
 const growthBytesPerMs = 2 * mib;
@@ -36,6 +48,13 @@ interface EndedProcess {
   readonly size: 'large' | 'small';
 }
 
+interface Victim {
+  /** Undefined for the running write. */
+  readonly pid: number | undefined;
+  readonly bytes: number;
+  readonly grownBytes: number;
+}
+
 export interface MemoryWatchOptions {
   readonly budgetBytes: number;
   /** The node process and all of its descendants. */
@@ -43,6 +62,8 @@ export interface MemoryWatchOptions {
   readonly writerPid: () => number;
   /** Whether a process works for requests, so that ending it fails only those. */
   readonly servesRequests: (process: ProcessMemory) => boolean;
+  /** Asks all processes to return their unused memory to the system. */
+  readonly freeGarbage: () => void;
   readonly end: (process: EndedProcess) => void;
   /** Whether work runs that does not call `hurry`. */
   readonly isBusy: () => boolean;
@@ -64,6 +85,13 @@ export class MemoryWatch {
   /** The writer's memory when no long write was running. */
   #writerBaseBytes = 0;
   #mustStopWrite = false;
+  /** The least that each process has held. */
+  #lowestBytes: ReadonlyMap<number, number> = new Map();
+  /** Undefined unless memory is short. While there is no work to end, it is the latest poll. */
+  #shortSinceMs: number | undefined;
+  #freedMs = Number.NEGATIVE_INFINITY;
+  /** Whether the write that `checkWrite` stops has caused the shortage. */
+  isWriteTheCause = false;
 
   constructor(options: MemoryWatchOptions) {
     this.#options = options;
@@ -95,17 +123,26 @@ export class MemoryWatch {
     const usedBytes = totalBytesOf(processes);
     const hasGrown = this.#usedBytes > 0 && usedBytes - this.#usedBytes > growthBytes;
     if (hasGrown || isBusy()) this.#busyUntilMs = nowMs() + busyMs;
+    // All that a later process holds is growth, however much it has when it is first seen.
+    const isFirstPoll = this.#usedBytes === 0;
     this.#usedBytes = usedBytes;
+    this.#lowestBytes = new Map(
+      processes.map(({ pid, anonymousBytes: bytes }) => [
+        pid,
+        Math.min(bytes, this.#lowestBytes.get(pid) ?? (isFirstPoll ? bytes : 0)),
+      ]),
+    );
 
     const headroom = budgetBytes * stopShare - usedBytes;
     const writeBytes = this.#writeBytes(processes);
     this.#mustStopWrite = false;
-    const hasEnded = headroom < 0 && this.#endLargest(processes, writeBytes);
-    this.#excessPolls = usedBytes > budgetBytes && !hasEnded ? this.#excessPolls + 1 : 0;
+    if (headroom >= 0) this.#shortSinceMs = undefined;
+    const hasVictim = headroom < 0 && this.#relieve(processes, writeBytes);
+    this.#excessPolls = usedBytes > budgetBytes && !hasVictim ? this.#excessPolls + 1 : 0;
     this.#updateAlarm();
 
     const busyPollMs = Math.min(Math.max(headroom / growthBytesPerMs, pollMsMin), busyPollMsMax);
-    const delayMs = hasEnded || nowMs() <= this.#busyUntilMs ? busyPollMs : idlePollMs;
+    const delayMs = hasVictim || nowMs() <= this.#busyUntilMs ? busyPollMs : idlePollMs;
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => this.poll(), delayMs).unref();
   }
@@ -123,28 +160,61 @@ export class MemoryWatch {
     return bytes - this.#writerBaseBytes;
   }
 
-  /** Returns whether there was work to end. */
-  #endLargest(processes: readonly ProcessMemory[], writeBytes: number): boolean {
-    const { budgetBytes, servesRequests, end, log } = this.#options;
+  /** The work that holds the most, unless ending it would free too little. */
+  #findVictim(processes: readonly ProcessMemory[], writeBytes: number): Victim | undefined {
+    const { budgetBytes, servesRequests } = this.#options;
     const candidates = processes
       .filter(servesRequests)
       .sort((left, right) => right.anonymousBytes - left.anonymousBytes);
     const [largest] = candidates;
-    if (writeBytes >= Math.max(largeBytes, largest?.anonymousBytes ?? 0)) {
-      this.#mustStopWrite = true;
-      return true;
-    }
+    if (writeBytes >= Math.max(largeBytes, largest?.anonymousBytes ?? 0))
+      return { pid: undefined, bytes: writeBytes, grownBytes: writeBytes };
+    if (largest === undefined) return undefined;
+    const { pid, anonymousBytes: bytes } = largest;
     const endsSmallWork = this.#usedBytes > budgetBytes && candidates.length > smallReadersMin;
-    if (largest === undefined) return false;
-    const size = largest.anonymousBytes < largeBytes ? 'small' : 'large';
-    if (size === 'small' && !endsSmallWork) return false;
-    this.#ended = [...this.#ended, largest.pid];
-    end({ pid: largest.pid, size });
+    if (bytes < largeBytes && !endsSmallWork) return undefined;
+    return { pid, bytes, grownBytes: this.#grownBytesOf(largest) };
+  }
+
+  /** Returns whether there is work to end, now or if freeing garbage does not help. */
+  #relieve(processes: readonly ProcessMemory[], writeBytes: number): boolean {
+    const { budgetBytes, nowMs, freeGarbage } = this.#options;
+    const now = nowMs();
+    const victim = this.#findVictim(processes, writeBytes);
+    const isNew = this.#shortSinceMs === undefined;
+    if ((isNew || victim !== undefined) && now - this.#freedMs >= freeIntervalMs) {
+      this.#freedMs = now;
+      freeGarbage();
+    }
+    if (victim === undefined) {
+      this.#shortSinceMs = now;
+      return false;
+    }
+    this.#shortSinceMs ??= now;
+    const isUrgent = this.#usedBytes > budgetBytes || victim.bytes >= budgetBytes * urgentShare;
+    if (isUrgent || now - this.#shortSinceMs >= freeingMs) this.#end(victim, processes);
+    return true;
+  }
+
+  #end({ pid, bytes, grownBytes }: Victim, processes: readonly ProcessMemory[]): void {
+    const { budgetBytes, end, log } = this.#options;
+    const allGrownBytes = processes.reduce((sum, one) => sum + this.#grownBytesOf(one), 0);
+    const isCause = grownBytes >= Math.max(cause.bytesMin, allGrownBytes * cause.shareMin);
+    if (pid === undefined) {
+      this.#mustStopWrite = true;
+      this.isWriteTheCause = isCause;
+      return;
+    }
+    this.#ended = [...this.#ended, pid];
+    end({ pid, size: isCause ? 'large' : 'small' });
     log.warn(
-      { pid: largest.pid, bytes: largest.anonymousBytes, usedBytes: this.#usedBytes, budgetBytes },
+      { pid, bytes, usedBytes: this.#usedBytes, budgetBytes },
       'the memory budget is nearly used up; ended the process that holds the most',
     );
-    return true;
+  }
+
+  #grownBytesOf({ pid, anonymousBytes }: ProcessMemory): number {
+    return Math.max(0, anonymousBytes - Math.max(this.#lowestBytes.get(pid) ?? 0, startedBytes));
   }
 
   #updateAlarm(): void {

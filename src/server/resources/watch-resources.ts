@@ -1,6 +1,7 @@
 // Connects the watches of memory and temporary files to a node's processes.
 
 import { availableParallelism } from 'node:os';
+import { Leftovers } from '#base/io/garbage-collector.ts';
 import {
   canListChildren,
   type ProcessMemory,
@@ -29,11 +30,17 @@ export const watchResources = (
   const measure = (): readonly ProcessMemory[] => treeMemoryOf(process.pid, files);
   const servesRequests = ({ ancestors }: ProcessMemory): boolean =>
     apiServers.pids.some((pid) => ancestors.includes(pid));
+  const leftovers = new Leftovers(() => undefined);
   const memory = new MemoryWatch({
     budgetBytes: config.node.memoryBytes,
     measure,
     writerPid: () => supervisor.pid,
     servesRequests,
+    freeGarbage: () => {
+      apiServers.broadcastNow((server) => server.freeGarbage());
+      supervisor.current?.notify.freeGarbage();
+      void leftovers.freeAll();
+    },
     // An API server may be too busy to act at once, so it is only told why.
     end: (ended) => {
       apiServers.broadcastNow((server) => server.readerExceededBudget(ended));
@@ -44,7 +51,8 @@ export const watchResources = (
     alarms,
     log,
   });
-  supervisor.exceedsBudget = () => memory.checkWrite();
+  supervisor.exceedsBudget = () =>
+    memory.checkWrite() ? (memory.isWriteTheCause ? 'alone' : 'with-others') : undefined;
   const temporaryFiles = new TemporaryFileWatch({
     space: () => files.space(config.node.data),
     measure: () =>

@@ -9,7 +9,8 @@ const mib = 2 ** 20;
 const [node, writer, firstReader] = [1, 2, 10];
 
 const setUp = (t: TestContext, budgetMib: number) => {
-  const state = { now: 0, alarm: '', ended: [] as number[], polls: 0 };
+  const state = { now: 0, alarm: '', ended: [] as number[], polls: 0, frees: 0 };
+  const causes: boolean[] = [];
   const sizes = new Map([
     [node, 150],
     [writer, 30],
@@ -28,7 +29,13 @@ const setUp = (t: TestContext, budgetMib: number) => {
     },
     writerPid: () => writer,
     servesRequests: ({ pid }) => pid >= firstReader,
-    end: ({ pid }) => state.ended.push(pid),
+    freeGarbage: () => {
+      state.frees += 1;
+    },
+    end: ({ pid, size }) => {
+      state.ended.push(pid);
+      causes.push(size === 'large');
+    },
     isBusy: () => false,
     nowMs: () => state.now,
     alarms: {
@@ -40,7 +47,7 @@ const setUp = (t: TestContext, budgetMib: number) => {
   const run = (ms: number): void => {
     for (const end = state.now + ms; state.now < end; state.now += 5) t.mock.timers.tick(5);
   };
-  return { watch, state, sizes, run };
+  return { watch, state, sizes, run, causes };
 };
 
 test('near the budget, only the largest read is ended', (t) => {
@@ -48,6 +55,45 @@ test('near the budget, only the largest read is ended', (t) => {
   sizes.set(10, 20).set(11, 180).set(12, 100);
   run(2000);
   assert.deepEqual([state.ended, state.alarm], [[11], '']);
+});
+
+test('garbage is freed first, and if that is enough, nothing is ended', (t) => {
+  const { state, sizes, run } = setUp(t, 512);
+  sizes.set(node, 350).set(10, 100);
+  run(1500);
+  assert.ok(state.frees > 0);
+  sizes.set(node, 200);
+  run(5000);
+  assert.deepEqual(state.ended, []);
+});
+
+test('work is blamed only if it has caused the growth', (t) => {
+  const { watch, state, sizes, run, causes } = setUp(t, 512);
+  sizes.set(node, 350).set(10, 100);
+  run(4000);
+  sizes.delete(10);
+  sizes.set(node, 150).set(11, 300);
+  run(2000);
+  assert.deepEqual(state.ended, [10, 11]);
+  assert.deepEqual(causes, [false, true]);
+  for (const [nodeMib, writerMib, isCause] of [
+    [420, 100, false],
+    [150, 370, true],
+  ] as const) {
+    sizes.set(node, 150).set(writer, 30);
+    run(2000);
+    watch.checkWrite();
+    sizes.set(node, nodeMib).set(writer, writerMib);
+    watch.poll();
+    assert.deepEqual([watch.checkWrite(), watch.isWriteTheCause], [true, isCause]);
+  }
+});
+
+test('a node that stays near its budget without work to end frees its garbage once', (t) => {
+  const { state, sizes, run } = setUp(t, 512);
+  sizes.set(node, 450);
+  run(10_000);
+  assert.equal(state.frees, 1);
 });
 
 test('a write that holds the most is stopped before it is in the log', (t) => {

@@ -35,6 +35,7 @@ export const readerChecks: ChildChecks<ReaderService, ReaderEvents> = {
     read: rows,
     readMore: rows,
     release: ignored,
+    freeGarbage: ignored,
     changes: shapeOf(Type.Union([changesPageSchema, Type.Null(), declined])),
     hashContent: shapeOf(contentHashSchema),
     checkIndexes: shapeOf(Type.Immutable(Type.Array(text))),

@@ -148,6 +148,9 @@ const service = {
     return changes?.read(call.request) ?? null;
   },
 
+  /** The node is near its memory budget. */
+  freeGarbage: (): void => void leftovers.freeAll(),
+
   /** Hashes all user data in one read transaction. */
   hashContent: (): ContentHash =>
     database().free.contentHash((appliedIndex) => {
@@ -213,8 +216,8 @@ const channel: Channel = new Channel(pipeToParent(), {
 const parent = channel.notifier<ReaderEvents>();
 const runner = new JobRunner(channel, runBatch);
 
-const { open, hashContent, checkIndexes, ...jobs } = service;
-channel.serve({ open, hashContent, checkIndexes }, { errorOf: toCodedError });
+const { open, hashContent, checkIndexes, freeGarbage, ...jobs } = service;
+channel.serve({ open, hashContent, checkIndexes, freeGarbage }, { errorOf: toCodedError });
 channel.serve(jobs, {
   schedule: (call) => runner.enqueue(() => mayBatch(call), call.run),
   errorOf: (error) => {

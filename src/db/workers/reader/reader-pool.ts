@@ -62,7 +62,7 @@ const overBudget = refused(
   'the statement was killed, because it held the most memory when the node neared its budget (node.memoryBytes); select fewer or shorter values, or raise the budget',
 );
 const crowdedOut = refused(
-  'statement_too_expensive',
+  'queue_full',
   'the statement was killed, because all work together exceeded the budget of the node (node.memoryBytes); try again, or raise the budget',
 );
 const cancelled = refused('killed', 'the request was cancelled before its read completed');
@@ -220,6 +220,12 @@ export class ReaderPool {
     const reason = snapshotEnded('the database was replaced');
     for (const reader of this.#readers) this.#remove(reader, reason);
     this.#dispatch();
+  }
+
+  /** Has each reader return its unused memory, once it has finished the jobs that it has. */
+  freeGarbage(): void {
+    for (const { process, readySinceMs } of this.#readers)
+      if (readySinceMs !== undefined) process.freeGarbage();
   }
 
   /** Ends idle readers if the memory budget does not fit a load or backup beside them. */

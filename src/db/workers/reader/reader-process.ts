@@ -63,6 +63,7 @@ export interface ReaderProcess {
   slowness: number;
   /** Ends a snapshot, after the jobs that were sent so far. */
   release(snapshot: string): void;
+  freeGarbage(): void;
   kill(): void;
 }
 
@@ -141,6 +142,7 @@ export const startReaderProcess = (
     progress: new Progress(child.pid),
     slowness: 1,
     release: channel.notifier<ReaderService>().release,
+    freeGarbage: channel.notifier<ReaderService>().freeGarbage,
     kill: () => terminate(() => undefined),
   };
   return reader;

@@ -12,8 +12,8 @@ export interface WriterUsage {
   /** Undefined if the system does not report it. Wall time is then used instead. */
   readonly cpuMs: number | undefined;
   readonly residentBytes: number;
-  /** The node is near its memory budget, and the running request holds the most. */
-  readonly exceedsBudget?: boolean;
+  /** The node is near its budget, and the running request holds the most. `alone` if it is why. */
+  readonly exceedsBudget?: 'alone' | 'with-others' | undefined;
 }
 
 /** Measures one request or one held transaction, from the first sample that shows it running. */
@@ -33,7 +33,13 @@ export class Watchdog {
         `the write exceeded the memory limit of ${this.#residentBytesMax} bytes (db.writeMemoryBytes) and was rolled back; split it or raise the limit`,
       );
     }
-    if (usage.exceedsBudget === true) {
+    if (usage.exceedsBudget === 'with-others') {
+      return refused(
+        'queue_full',
+        'the write was rolled back, because all work together exceeded the budget of the node (node.memoryBytes); try again, or raise the budget',
+      );
+    }
+    if (usage.exceedsBudget === 'alone') {
       return refused(
         'statement_too_expensive',
         'the write was rolled back, because it held the most memory when the node neared its budget (node.memoryBytes); split it or raise the budget',

@@ -99,6 +99,7 @@ export const writerChecks: ChildChecks<WriterService, WriterEvents> = {
     eraseChanges: shapeOf(text),
     reap: shapeOf(reap),
     removeLeftovers: ignored,
+    freeGarbage: ignored,
     samples: shapeOf(samplesSchema),
     stop: ignored,
   },

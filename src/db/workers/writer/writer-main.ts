@@ -74,6 +74,8 @@ const emptyCaches = (): void => writer?.emptyCaches();
 const leftovers = new Leftovers(emptyCaches);
 /** Measured apart, because an interactive transaction itself holds memory between its steps. */
 const stepLeftovers = new Leftovers(emptyCaches);
+/** The node has asked for all garbage. It is freed when no batch is open. */
+let isMemoryShort = false;
 /** The calls that have arrived during a pause. Undefined unless there is one. */
 let waitingCalls: IncomingCall<WriterService>[] | undefined;
 
@@ -131,6 +133,11 @@ const service = {
   eraseChanges: (index: number) => database().eraseChanges(index),
   reap: () => database().reap(),
   removeLeftovers: (temporary: boolean) => database().removeLeftovers(temporary),
+
+  /** The node is near its memory budget. */
+  freeGarbage: (): void => {
+    isMemoryShort = true;
+  },
 
   /** The metrics of this process. */
   samples: () => [
@@ -193,7 +200,9 @@ const maybeFree = (isAfterStep: boolean): void => {
   const isIdle = writer?.isIdle === true;
   if (waitingCalls !== undefined || !(isIdle || isAfterStep)) return;
   const measured = isIdle ? leftovers : stepLeftovers;
-  if (measured.areLarge()) void pauseFor(measured.free());
+  if (isMemoryShort) void pauseFor(measured.freeAll());
+  else if (measured.areLarge()) void pauseFor(measured.free());
+  isMemoryShort = false;
 };
 
 const captureOptions = ({ changeBytes }: WriterStart): Pick<WriterOptions, 'changes'> => {

@@ -89,7 +89,7 @@ export class WriterSupervisor {
   /** How often a snapshot or a load has replaced the database since startup. */
   installCount = 0;
   /** See `WriterUsage`. The node sets it once it watches its memory. */
-  exceedsBudget = (): boolean => false;
+  exceedsBudget = (): WriterUsage['exceedsBudget'] => undefined;
 
   private constructor(start: WriterStart, log: Logger) {
     this.#options = start;

@@ -503,7 +503,7 @@ test("a read whose small reader makes room for others' work gets one more try", 
   crowdOut();
   await eventually('the read runs again', () => Promise.resolve(pool.oldestSlowMs()));
   crowdOut();
-  assert.match(JSON.stringify(await endlessRead), /all work together exceeded the budget/);
+  assert.match(JSON.stringify(await endlessRead), /queue_full.*all work together exceeded/);
 });
 
 test('it also gets that try if the notice of the node follows the exit', async (t) => {

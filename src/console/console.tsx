@@ -13,6 +13,7 @@ import { SecurityPage } from './pages/security.tsx';
 import { StatementsPage } from './pages/statements.tsx';
 import { TablesPage } from './pages/tables/tables.tsx';
 import { Button, Empty, Icon, type IconName } from './widgets/basics.tsx';
+import { guardTab, LeaveQuestion, leave } from './widgets/work.tsx';
 
 interface PageEntry {
   readonly title: string;
@@ -48,8 +49,19 @@ const routeOf = (hash: string) => {
 };
 
 const route = signal(routeOf(location.hash));
+const offeredPages = (): readonly PageEntry[] => pages.filter(({ isOffered }) => isOffered());
+
+const pageOf = (name: string): PageEntry | undefined =>
+  offeredPages().find(({ title }) => title.toLowerCase() === name) ?? offeredPages()[0];
+
 addEventListener('hashchange', () => {
-  route.value = routeOf(location.hash);
+  const [old, next] = [route.value, routeOf(location.hash)];
+  const proceed = (): void => {
+    route.value = next;
+  };
+  const isSamePage = pageOf(old.name) === pageOf(next.name);
+  if (isSamePage && old.argument === next.argument && old.search === next.search) proceed();
+  else leave({ from: 'page', proceed, stay: () => history.pushState(null, '', old.hash || '#') });
 });
 
 /** Empty follows the system. */
@@ -75,8 +87,7 @@ const Shell = ({ user }: { readonly user: string }) => {
   // Until the user logs out, each page opens where it was left, such as at a filtered table.
   const lastHashes = useRef(new Map<string, string>()).current;
   lastHashes.set(name, hash);
-  const offered = pages.filter(({ isOffered }) => isOffered());
-  const page = offered.find(({ title }) => title.toLowerCase() === name) ?? offered[0];
+  const page = pageOf(name);
   return (
     <div class="shell">
       <header class="sidebar">
@@ -85,7 +96,7 @@ const Shell = ({ user }: { readonly user: string }) => {
           <span>Stockade</span>
         </div>
         <nav aria-label="Pages">
-          {offered.map(({ title, icon }) => (
+          {offeredPages().map(({ title, icon }) => (
             <a
               key={title}
               href={lastHashes.get(title.toLowerCase()) ?? `#/${title.toLowerCase()}`}
@@ -99,7 +110,12 @@ const Shell = ({ user }: { readonly user: string }) => {
         <div class="account">
           <span title={user}>{user}</span>
           <Button class="quiet" icon="theme" label="Switch theme" onClick={toggleTheme} />
-          <Button class="quiet" icon="logout" label="Log out" onClick={() => logOut()} />
+          <Button
+            class="quiet"
+            icon="logout"
+            label="Log out"
+            onClick={() => leave({ from: 'console', proceed: logOut })}
+          />
         </div>
       </header>
       <main>
@@ -111,9 +127,11 @@ const Shell = ({ user }: { readonly user: string }) => {
           <page.View argument={argument} search={search} />
         )}
       </main>
+      <LeaveQuestion />
     </div>
   );
 };
 
+guardTab();
 await startSession();
 render(<Console />, document.body);

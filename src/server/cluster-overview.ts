@@ -119,10 +119,19 @@ const mergeQueries = (reports: Reports): ClusterOverview['queries'] => {
       .filter(({ state }) => state !== 'forwarded')
       .map(({ id }) => id),
   );
+  // Only the member that queued writes knows that it has acknowledged them.
+  const acknowledgedById = new Map(
+    reports
+      .flatMap(({ reply }) => reply.queries)
+      .flatMap(({ id, acknowledged_writes }) =>
+        acknowledged_writes === undefined ? [] : [[id, { acknowledged_writes }] as const],
+      ),
+  );
   return reports
     .flatMap(({ name, reply }) =>
       reply.queries.map(({ state, transactionState, ...query }) => ({
         ...query,
+        ...acknowledgedById.get(query.id),
         state: transactionState ?? state,
         node: name,
       })),

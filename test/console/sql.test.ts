@@ -8,6 +8,7 @@ import { childrenOf, parentsOf } from '#console/pages/tables/relations.ts';
 import { readDeleteEffects } from '#console/sql/delete-effects.ts';
 import { conditionsOf, type Filter, keyFiltersOf, operators } from '#console/sql/filters.ts';
 import { readForeignKeys } from '#console/sql/foreign-keys.ts';
+import { fullScansOf, mayHidePosition } from '#console/sql/plan.ts';
 import {
   deleteSql,
   guessTable,
@@ -20,6 +21,7 @@ import {
   updateSql,
 } from '#console/sql/table.ts';
 import {
+  editedText,
   literalOf,
   storageClassOf,
   textOf,
@@ -27,6 +29,7 @@ import {
   toJson,
   type Value,
   valueFrom,
+  withLineFeeds,
 } from '#console/sql/values.ts';
 import { tokensOf } from '#db/sql/tokenizer.ts';
 
@@ -165,7 +168,7 @@ test('exports keep all digits, tell NULL from empty text, and keep columns of on
   const columns = ['id', 'id', 'n', 'e', 'x,y', 'b'];
   assert.equal(
     toCsv(columns, rows),
-    'id,id,n,e,"x,y",b\r\n9223372036854775807,1.0,,"","a,""b""\n",00ff\r\n',
+    '\ufeffid,id,n,e,"x,y",b\r\n9223372036854775807,1.0,,"","a,""b""\n",00ff\r\n',
   );
   assert.equal(
     toJson(columns, rows),
@@ -308,4 +311,62 @@ test('the children of a composite key are found by their index', async () => {
   const filters = keyFiltersOf(['a', 'b'], 'refers to', [1n, 'x']);
   const select = selectSql(table, conditionsOf(table, filters, keys), undefined);
   assert.doesNotMatch(all(`EXPLAIN QUERY PLAN ${select}`).join(), /SCAN/);
+});
+
+test('a row of any values is found as it was read, also in a table of 1,500 columns', async () => {
+  const types = ['', 'TEXT COLLATE NOCASE', 'INTEGER', 'REAL', 'NUMERIC'];
+  for (const [width, numRuns] of [
+    [5, 300],
+    [1500, 1],
+  ] as const) {
+    const columns = Array.from({ length: width }, (_, at) => `c${at} ${types[at % types.length]}`);
+    const { all, query, changes } = open(`CREATE TABLE t(${columns.join()})`);
+    const table = await readTable(query, 't');
+    fc.assert(
+      fc.property(fc.array(anyValue, { minLength: width, maxLength: width }), (values) => {
+        changes(`INSERT INTO t VALUES (${values.map(literalOf).join()})`);
+        assert.equal(changes(deleteSql(table, all(selectSql(table, [], undefined)))), 1);
+      }),
+      { numRuns, seed: 1 },
+    );
+  }
+});
+
+test('typing a character anywhere in a text changes none of its line ends', () => {
+  fc.assert(
+    fc.property(fc.string({ unit: fc.constantFrom('a', '\r', '\n') }), fc.nat(), (text, place) => {
+      const shown = withLineFeeds(text);
+      const at = place % (shown.length + 1);
+      const typed = `${shown.slice(0, at)}!${shown.slice(at)}`;
+      const edited = editedText(text, typed);
+      assert.deepEqual([withLineFeeds(edited), edited.replace('!', '')], [typed, text]);
+    }),
+    { numRuns: 500, seed: 1 },
+  );
+});
+
+test('a scan is full unless it ends at a LIMIT', () => {
+  const { all } = open('CREATE TABLE t(id INTEGER PRIMARY KEY, a, b); CREATE INDEX i ON t(a)');
+  for (const [sql, scans] of [
+    ['SELECT * FROM t ORDER BY a DESC LIMIT 3', 0],
+    ['SELECT (SELECT b FROM t ORDER BY id LIMIT 1)', 0],
+    ['SELECT x.b FROM t x JOIN t y ON y.id = x.a ORDER BY x.id LIMIT 3', 0],
+    ["SELECT * FROM json_each('[]')", 0],
+    ['SELECT * FROM t ORDER BY id', 1],
+    ['SELECT * FROM t ORDER BY b LIMIT 3', 1],
+    ['SELECT * FROM t WHERE b = 1 ORDER BY id LIMIT 3', 1],
+    ['SELECT sum(b) FROM t LIMIT 1', 1],
+  ] as const)
+    assert.equal(fullScansOf(sql, all(`EXPLAIN QUERY PLAN ${sql}`)).length, scans, sql);
+});
+
+test('a value that may have been the number of a column is told from others', () => {
+  for (const [clause, expected] of [
+    ['GROUP BY ?', true],
+    ['ORDER BY a, ? DESC LIMIT ?', true],
+    ['WHERE a IN (SELECT b FROM u ORDER BY ?)', true],
+    ['ORDER BY a LIMIT ?, ?', false],
+    ['GROUP BY substr(a, ?) HAVING b > ?', false],
+  ] as const)
+    assert.equal(mayHidePosition(`SELECT a FROM t ${clause}`), expected, clause);
 });

@@ -65,6 +65,9 @@ export const clusterOverviewBody = closedObject(
         kind: Type.String(),
         text: Type.String(),
         statements: count(),
+        acknowledged_writes: Type.Optional(
+          count({ description: 'Queued writes whose clients were told of success.' }),
+        ),
         ms: count(),
         state: Type.Enum(queryStates),
       }),

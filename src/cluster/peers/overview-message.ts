@@ -34,6 +34,7 @@ export const overviewSchema = Type.Object({
       transactionState: Type.Optional(Type.Enum(transactionStates)),
       text: message,
       statements: count(),
+      acknowledged_writes: Type.Optional(count()),
       ms: count(),
     }),
     { maxItems: reportedQueriesMax },

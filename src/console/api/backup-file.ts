@@ -1,4 +1,7 @@
 // Moves the whole database between the cluster and the browser.
+import { splitScript } from '#db/sql/split-sql.ts';
+import { statementRuleOf } from '#db/sql/statement-rules.ts';
+import { keywordOf, tokenFrom } from '#db/sql/tokenizer.ts';
 import { ApiError, request } from './session.ts';
 
 /** A download is held in memory, and an upload shows no progress and ends with its tab. */
@@ -36,19 +39,37 @@ export const fetchBackup = async (
 /**
  * Replaces the database with a SQLite file or a dump, gzipped or not.
  *
- * @throws Error that says whether the database may have changed
+ * @returns `not-a-dump` for other SQL, which has changed nothing
+ * @throws ApiError that says whether the database may have changed
  */
-export const restoreBackup = async (file: Blob): Promise<void> => {
+export const restoreBackup = async (file: Blob): Promise<'restored' | 'not-a-dump'> => {
   try {
     await request('/db/load?replace', { method: 'POST', body: file });
+    return 'restored';
   } catch (cause) {
     if (!(cause instanceof ApiError)) throw cause;
+    const isRefused = cause.code === 'bad_request' && cause.applied === 'no';
+    if (isRefused && (await isSqlWithoutBegin(file).catch(() => false))) return 'not-a-dump';
     const outcome =
       cause.applied === 'no'
         ? 'The database was not changed'
         : 'The database may have been replaced, so check it before you try again';
-    throw new Error(`${outcome}: ${cause.message}`, { cause });
+    throw new ApiError(cause.status, `${outcome}: ${cause.message}`, cause);
   }
+};
+
+/** A dump has its BEGIN among its first statements. */
+const isSqlWithoutBegin = async (file: Blob): Promise<boolean> => {
+  const head = file.slice(0, 64 * 1024);
+  const isGzipped = (await head.slice(0, 1).text()) === '\x1f';
+  const bytes = isGzipped
+    ? file.stream().pipeThrough(new DecompressionStream('gzip'))
+    : head.stream();
+  const reader = bytes.pipeThrough(new TextDecoderStream()).getReader();
+  const { value = '' } = await reader.read();
+  await reader.cancel();
+  const verbs = splitScript(value).map(({ text }) => keywordOf(text, tokenFrom(text, 0)));
+  return statementRuleOf(verbs[0] ?? '') !== undefined && !verbs.includes('BEGIN');
 };
 
 /** Whether a part of this database may be in a `-wal` file (https://sqlite.org/fileformat.html). */

@@ -1,8 +1,9 @@
-// Runs SQL through libSQL's protocol, because its values keep their storage class and all 64 bits.
+// Reads through libSQL's protocol, because its values keep their storage class and all 64 bits.
+// A cursor delivers rows as they come, so that a result can be cut off. stream.ts runs writes.
 import { markAsOwn } from '#console/sql/own-queries.ts';
 import type { Query } from '#console/sql/table.ts';
 import type { Value } from '#console/sql/values.ts';
-import { request } from './session.ts';
+import { ApiError, request } from './session.ts';
 
 export interface Rows {
   readonly columns: readonly string[];
@@ -21,23 +22,32 @@ export interface Outcome extends Rows {
 export const resultRowsMax = 250_000;
 export const resultBytesMax = 128 * 1024 * 1024;
 
-type WireValue =
+export type WireValue =
   | { readonly type: 'null' }
   | { readonly type: 'integer' | 'text'; readonly value: string }
   | { readonly type: 'float'; readonly value: number }
   | { readonly type: 'blob'; readonly base64: string };
 
+export type WireColumns = readonly { readonly name: string; readonly decltype?: string | null }[];
+
+export interface WireError {
+  readonly message: string;
+  readonly code: string;
+}
+
 type CursorEntry =
-  | { readonly type?: undefined; readonly baton: string | null }
-  | {
-      readonly type: 'step_begin';
-      readonly cols: readonly { name: string; decltype?: string | null }[];
-    }
+  | { readonly type?: undefined }
+  | { readonly type: 'step_begin'; readonly cols: WireColumns }
   | { readonly type: 'row'; readonly row: readonly WireValue[] }
   | { readonly type: 'step_end'; readonly affected_row_count: number }
-  | { readonly type: 'step_error' | 'error'; readonly error: { readonly message: string } };
+  | { readonly type: 'step_error' | 'error'; readonly error: WireError };
 
-const valueFrom = (value: WireValue): Value => {
+export const columnsFrom = (cols: WireColumns): Pick<Outcome, 'columns' | 'types'> => ({
+  columns: cols.map(({ name }) => name),
+  types: cols.map(({ decltype }) => decltype ?? ''),
+});
+
+export const valueFromWire = (value: WireValue): Value => {
   if (value.type === 'null') return null;
   if (value.type === 'integer') return BigInt(value.value);
   if (value.type !== 'blob') return value.value;
@@ -63,91 +73,65 @@ async function* entriesOf({ body }: Response): AsyncGenerator<readonly CursorEnt
   }
 }
 
-/** Like a connection to SQLite: a transaction or a pragma lasts until it is closed. */
-export class ClientStream {
-  #baton: string | null = null;
-
-  /**
-   * Runs one statement, with NULL for each of its `parameters`.
-   *
-   * @throws Error with SQLite's or the server's message
-   */
-  async run(sql: string, signal: AbortSignal | null = null, parameters = 0): Promise<Outcome> {
-    const args = Array.from({ length: parameters }, () => ({ type: 'null' }));
-    const body = JSON.stringify({
-      baton: this.#baton,
-      batch: { steps: [{ stmt: { sql, args } }] },
-    });
-    this.#baton = null;
-    const response = await request('/v3/cursor', { method: 'POST', body, signal });
-    let columns: readonly string[] = [];
-    let types: readonly string[] = [];
-    let bytes = 0;
-    let changes: number | undefined;
-    const rows: Value[][] = [];
-    for await (const entries of entriesOf(response)) {
-      for (const entry of entries) {
-        switch (entry.type) {
-          case undefined:
-            this.#baton = entry.baton;
-            break;
-          case 'step_begin':
-            columns = entry.cols.map(({ name }) => name);
-            types = entry.cols.map(({ decltype }) => decltype ?? '');
-            break;
-          case 'row': {
-            if (rows.length >= resultRowsMax || bytes >= resultBytesMax)
-              return { columns, types, rows, changes: 0, isTruncated: true };
-            const row = entry.row.map(valueFrom);
-            for (const value of row) bytes += bytesOf(value);
-            rows.push(row);
-            break;
-          }
-          case 'step_end':
-            changes = entry.affected_row_count;
-            break;
-          case 'step_error':
-          case 'error':
-            throw new Error(entry.error.message);
-        }
-      }
-    }
-    if (changes === undefined) throw new Error('The response ended early.');
-    return { columns, types, rows, changes, isTruncated: false };
-  }
-
-  /** Resolves to whether an open transaction was rolled back. Never rejects. */
-  async close(): Promise<boolean> {
-    if (this.#baton === null) return false;
-    const requests = [{ type: 'get_autocommit' }, { type: 'close' }];
-    const body = JSON.stringify({ baton: this.#baton, requests });
-    try {
-      const { results } = await (await request('/v3/pipeline', { method: 'POST', body })).json();
-      return results[0].response.is_autocommit === false;
-    } catch {
-      // The stream expires by itself.
-      return false;
-    }
-  }
+interface ReadOptions {
+  /** How many the statement has. Each is NULL. */
+  readonly parameters?: number;
+  /** The pragmas and counters of a script. See stream.ts. */
+  readonly state?: string;
 }
 
-/** Runs one statement by itself. @throws Error */
-export const runSql = async (
+/**
+ * Runs one statement that only reads, outside a transaction.
+ *
+ * @throws Error with SQLite's or the server's message
+ */
+export const runRead = async (
   sql: string,
-  signal?: AbortSignal,
-  parameters = 0,
+  signal: AbortSignal,
+  { parameters = 0, state }: ReadOptions = {},
 ): Promise<Outcome> => {
-  const stream = new ClientStream();
-  try {
-    return await stream.run(sql, signal, parameters);
-  } finally {
-    void stream.close();
+  const args = Array.from({ length: parameters }, () => ({ type: 'null' }));
+  const body = JSON.stringify({
+    baton: state ?? null,
+    batch: { steps: [{ stmt: { sql, args } }] },
+  });
+  const response = await request('/v3/cursor', { method: 'POST', body, signal });
+  let heading = columnsFrom([]);
+  let bytes = 0;
+  let isComplete = false;
+  const rows: Value[][] = [];
+  for await (const entries of entriesOf(response)) {
+    for (const entry of entries) {
+      switch (entry.type) {
+        case undefined:
+          break;
+        case 'step_begin':
+          heading = columnsFrom(entry.cols);
+          break;
+        case 'row': {
+          if (rows.length >= resultRowsMax || bytes >= resultBytesMax)
+            return { ...heading, rows, changes: 0, isTruncated: true };
+          const row = entry.row.map(valueFromWire);
+          for (const value of row) bytes += bytesOf(value);
+          rows.push(row);
+          break;
+        }
+        case 'step_end':
+          isComplete = true;
+          break;
+        case 'step_error':
+        case 'error':
+          throw new ApiError(response.status, entry.error.message, { code: entry.error.code });
+      }
+    }
   }
+  if (!isComplete) throw new Error('The response ended early.');
+  return { ...heading, rows, changes: 0, isTruncated: false };
 };
 
 /** Runs a SELECT that the user did not write. @throws Error */
 export const runOwnQuery = (select: string, signal: AbortSignal): Promise<Outcome> =>
-  runSql(markAsOwn(select), signal);
+  runRead(markAsOwn(select), signal);
 
 /** Runs the console's own queries until `signal` aborts. Each returns all rows, or throws. */
 export const queryWith =

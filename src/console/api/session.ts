@@ -25,6 +25,8 @@ interface Login {
 const loginMsMax = 8 * 3_600_000;
 /** An idle page notices a revocation or new permissions after this time. */
 const checkIntervalMs = 5000;
+/** A node that hangs still accepts connections. */
+const loginTimeoutMs = 10_000;
 
 let login: Login | undefined;
 export const identity = signal<Identity | undefined>(undefined);
@@ -52,42 +54,55 @@ export const listedTables = (): readonly string[] | undefined => {
 export const mayReadSchema = (): boolean =>
   mayAccess('read', '*') || identity.value?.tables?.schema === true;
 
-/** A response with an error status, or with status 0, none at all. */
+/** The error of a request or a statement. With status 0, there was no response at all. */
 export class ApiError extends Error {
   readonly status: number;
+  readonly code: string;
   /** Whether a write took effect. Only the server can say that it did not. */
   readonly applied: string;
+  /** Whether another attempt at `/v3/repeatable` may succeed. */
+  readonly retry: boolean;
+  /** The header `Stockade-Mark`. */
+  readonly mark: string | null;
 
-  constructor(status: number, message: string, applied = 'unknown') {
+  constructor(status: number, message: string, details: ErrorDetails = {}) {
     super(message);
     this.status = status;
-    this.applied = applied;
+    this.code = details.code ?? '';
+    this.applied = details.applied ?? 'unknown';
+    // Otherwise the response is missing, or is a proxy's.
+    this.retry = details.retry ?? (status === 0 || status === 408 || status >= 500);
+    this.mark = details.mark ?? null;
   }
 }
 
+type ErrorDetails = Partial<Pick<ApiError, 'code' | 'applied' | 'retry' | 'mark'>>;
+
+export const notResponding = (): ApiError => new ApiError(0, 'This node is not responding.');
+
 const send = async (path: string, authorization: string, init: RequestInit): Promise<Response> => {
   const type = init.body instanceof Blob ? 'application/octet-stream' : 'application/json';
-  const headers = new Headers(init.body === undefined ? {} : { 'content-type': type });
+  const headers = new Headers(init.headers);
+  if (init.body !== undefined) headers.set('content-type', type);
   if (authorization !== '') headers.set('authorization', authorization);
   // The page's own URL may contain credentials, which fetch refuses.
   const url = location.origin + path;
   const response = await fetch(url, { ...init, headers, redirect: 'error' }).catch(() => {
-    throw new ApiError(0, 'This node is not responding.');
+    throw notResponding();
   });
   if (response.ok) return response;
-  const body: { error?: string; applied?: string } = await response.json().catch(() => ({}));
-  throw new ApiError(
-    response.status,
-    body.error ?? `The request failed with ${response.status}.`,
-    body.applied,
-  );
+  const body: ErrorDetails & { error?: string } = await response.json().catch(() => ({}));
+  throw new ApiError(response.status, body.error ?? `The request failed with ${response.status}.`, {
+    ...body,
+    mark: response.headers.get('stockade-mark'),
+  });
 };
 
 /** @throws ApiError */
 export const request = async (path: string, init: RequestInit = {}): Promise<Response> => {
   if (login !== undefined && Date.now() >= login.expiresMs) logOut('Your login has expired.');
   const current = login;
-  if (current === undefined) throw new ApiError(401, 'You are not logged in.');
+  if (current === undefined) throw new ApiError(401, 'You are not logged in.', { applied: 'no' });
   try {
     return await send(path, current.authorization, init);
   } catch (error) {
@@ -101,7 +116,8 @@ export const getJson = async <Body>(path: string, signal: AbortSignal): Promise<
   (await request(path, { signal })).json();
 
 const whoami = async ({ authorization }: Login): Promise<Identity> => {
-  const user: Identity = await (await send('/whoami', authorization, {})).json();
+  const signal = AbortSignal.timeout(loginTimeoutMs);
+  const user: Identity = await (await send('/whoami', authorization, { signal })).json();
   if (user.permissions.some((name) => name === 'ui' || name === 'all')) return user;
   throw new ApiError(403, `${user.user} lacks the permission ui, which the console needs.`);
 };
@@ -178,7 +194,8 @@ export const startSession = async (): Promise<void> => {
     const suspended = takeSuspendedLogin();
     if (suspended !== undefined && Date.now() < suspended.expiresMs)
       await logIn(suspended.authorization, suspended.expiresMs);
-  } catch {
+  } catch (error) {
     // The login page follows.
+    if (error instanceof ApiError && error.status === 0) logoutReason.value = error.message;
   }
 };

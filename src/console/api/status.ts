@@ -11,6 +11,8 @@ export interface Status {
       readonly wal_size?: number;
     };
   };
+  /** This node is receiving, building or replicating a load. */
+  readonly load_running?: true;
   readonly disk: { readonly free_bytes: number };
   readonly certificates?: readonly { name: string; not_after: string; state: string }[];
   readonly backups?: {

@@ -1,5 +1,5 @@
 // Downloading and restoring a backup, each for a user with its permission.
-import { effect, signal } from '@preact/signals';
+import { computed, effect, signal } from '@preact/signals';
 import { useRef, useState } from 'preact/hooks';
 import { formatBytes } from '#base/text/size.ts';
 import {
@@ -8,31 +8,53 @@ import {
   isInWalMode,
   restoreBackup,
 } from '#console/api/backup-file.ts';
-import { getJson, identity, may } from '#console/api/session.ts';
+import { ApiError, getJson, identity, may } from '#console/api/session.ts';
 import type { Status } from '#console/api/status.ts';
-import { Button, Card, Notice, Page, Question, Spinner } from '#console/widgets/basics.tsx';
+import { Button, Card, Notice, Page, Progress, Question } from '#console/widgets/basics.tsx';
 import { Command } from '#console/widgets/command.tsx';
 import { messageOf, useLoad } from '#console/widgets/load.ts';
 import { saveFile } from '#console/widgets/save-file.ts';
+import { beginWork } from '#console/widgets/work.tsx';
 
 type Transfer =
   | { readonly kind: 'idle' }
-  | { readonly kind: 'running' | 'done' | 'failed'; readonly text: string }
-  | { readonly kind: 'too-large'; readonly command: readonly string[] };
+  | { readonly kind: 'running'; readonly text: string; readonly cancel?: () => void }
+  | { readonly kind: 'done' | 'failed' | 'unknown'; readonly text: string }
+  | { readonly kind: 'use-command'; readonly text: string; readonly command: readonly string[] };
 
 // A transfer continues while the user looks at another page, and its outcome must not be lost.
 const download = signal<Transfer>({ kind: 'idle' });
 const restore = signal<Transfer>({ kind: 'idle' });
-let downloadController = new AbortController();
 
+/** The tab's storage has the name of the file until the outcome of its restore is known. */
+const restoringKey = 'restoring';
+
+const restoreBeforeReload = (): Transfer => {
+  const name = sessionStorage.getItem(restoringKey);
+  sessionStorage.removeItem(restoringKey);
+  if (name === null) return { kind: 'idle' };
+  const text = `This tab lost track of the restore of ${name}. That may have replaced the database, or may still, so check its contents.`;
+  return { kind: 'unknown', text };
+};
+
+const userName = computed(() => identity.value?.user);
+
+// Each login starts anew.
 effect(() => {
-  if (identity.value !== undefined) return;
-  downloadController.abort();
+  const last = download.peek();
+  if (last.kind === 'running') last.cancel?.();
   download.value = { kind: 'idle' };
-  restore.value = { kind: 'idle' };
+  restore.value = userName.value === undefined ? { kind: 'idle' } : restoreBeforeReload();
 });
 
 const limit = formatBytes(backupBytesMax);
+const statusPauseMs = 2000;
+
+const tooLarge = (...command: readonly string[]): Transfer => ({
+  kind: 'use-command',
+  text: `It is larger than ${limit}.`,
+  command,
+});
 
 export const BackupTransfer = () =>
   may('backup') || may('load') ? (
@@ -57,19 +79,21 @@ const isKnownTooLarge = async (cancelled: AbortSignal): Promise<boolean> => {
 };
 
 const startDownload = async (): Promise<void> => {
-  downloadController = new AbortController();
-  const cancelled = downloadController.signal;
+  const controller = new AbortController();
+  const cancelled = controller.signal;
+  const cancel = (): void => controller.abort();
+  const endWork = beginWork({ loss: 'The download is cancelled.', outlivesPage: true });
   const name = `stockade-${new Date().toISOString().replaceAll(/[-:]|\.\d+/g, '')}.sqlite`;
   const showProgress = (bytes: number): void => {
-    download.value = { kind: 'running', text: `Received ${formatBytes(bytes)}` };
+    download.value = { kind: 'running', text: `Received ${formatBytes(bytes)}`, cancel };
   };
-  download.value = { kind: 'running', text: 'Copying the database' };
+  download.value = { kind: 'running', text: 'Copying the database', cancel };
   try {
     const file = (await isKnownTooLarge(cancelled))
       ? 'too-large'
       : await fetchBackup(cancelled, showProgress);
     if (file === 'too-large') {
-      download.value = { kind: 'too-large', command: ['backup', 'backup.sqlite'] };
+      download.value = tooLarge('backup', 'backup.sqlite');
       return;
     }
     saveFile(name, file);
@@ -78,6 +102,8 @@ const startDownload = async (): Promise<void> => {
     download.value = cancelled.aborted
       ? { kind: 'idle' }
       : { kind: 'failed', text: messageOf(error) };
+  } finally {
+    endWork();
   }
 };
 
@@ -88,15 +114,13 @@ const DownloadCard = () => (
         Saves a consistent copy of the database as an unencrypted SQLite file. Writes continue
         meanwhile.
       </p>
-      {download.value.kind === 'running' ? (
-        <Button icon="stop" onClick={() => downloadController.abort()}>
-          Cancel
-        </Button>
-      ) : (
-        <Button icon="download" onClick={() => void startDownload()}>
-          Download a backup
-        </Button>
-      )}
+      <Button
+        icon="download"
+        disabled={download.value.kind === 'running'}
+        onClick={() => void startDownload()}
+      >
+        Download a backup
+      </Button>
       <TransferStatus transfer={download.value} />
     </div>
   </Card>
@@ -104,25 +128,50 @@ const DownloadCard = () => (
 
 const startRestore = async (file: File): Promise<void> => {
   restore.value = { kind: 'running', text: `Restoring ${file.name}. Keep this tab open.` };
+  const loss = `The restore of ${file.name} may still replace the database, and you will not see whether it does.`;
+  const endWork = beginWork({ loss, outlivesPage: true });
+  sessionStorage.setItem(restoringKey, file.name);
   try {
-    await restoreBackup(file);
-    restore.value = { kind: 'done', text: `The database was replaced with ${file.name}.` };
+    restore.value =
+      (await restoreBackup(file)) === 'restored'
+        ? { kind: 'done', text: `The database was replaced with ${file.name}.` }
+        : {
+            kind: 'use-command',
+            text: 'The database was not changed. This SQL has no BEGIN and COMMIT, so it is not a dump, and can only add to the database.',
+            command: ['restore', `./${file.name}`, '--force'],
+          };
+    sessionStorage.removeItem(restoringKey);
   } catch (error) {
+    // A reload gets here too, because it fails the request before the page is gone.
+    if (error instanceof ApiError && error.applied === 'no')
+      sessionStorage.removeItem(restoringKey);
     restore.value = { kind: 'failed', text: messageOf(error) };
   }
+  endWork();
+};
+
+/** Whether the node has a load, which may be from before a reload, or from another user. */
+const useRunningLoad = (): boolean => {
+  const { value, isLoading } = useLoad(
+    async (cancelled) =>
+      may('status') && (await getJson<Status>('/status', cancelled)).load_running,
+    [restore.value],
+    statusPauseMs,
+  );
+  return value === true && !isLoading;
 };
 
 const RestoreCard = () => {
   const input = useRef<HTMLInputElement>(null);
   const [chosen, setChosen] = useState<File>();
+  const isOtherRunning = useRunningLoad() && restore.value.kind !== 'running';
   const choose = (chooser: HTMLInputElement): void => {
     const file = chooser.files?.[0];
     // Choosing the same file again would otherwise not be a change.
     chooser.value = '';
     if (file === undefined) return;
-    const command = ['restore', `./${file.name}`, '--force', '--replace'];
     if (file.size <= backupBytesMax) setChosen(file);
-    else restore.value = { kind: 'too-large', command };
+    else restore.value = tooLarge('restore', `./${file.name}`, '--force', '--replace');
   };
   return (
     <Card title="Restore" note={`up to ${limit}`}>
@@ -144,6 +193,7 @@ const RestoreCard = () => {
           hidden
           onChange={({ currentTarget }) => choose(currentTarget)}
         />
+        {isOtherRunning && <Progress>A restore or another load is running on this node.</Progress>}
         <TransferStatus transfer={restore.value} />
       </div>
       {chosen && <RestoreQuestion file={chosen} onClose={() => setChosen(undefined)} />}
@@ -202,20 +252,17 @@ const TransferStatus = ({ transfer }: { readonly transfer: Transfer }) => {
     case 'idle':
       return null;
     case 'running':
-      return (
-        <div class="progress">
-          <Spinner />
-          {transfer.text}
-        </div>
-      );
+      return <Progress onCancel={transfer.cancel}>{transfer.text}</Progress>;
+    case 'unknown':
+      return <Notice tone="warn">{transfer.text}</Notice>;
     case 'done':
       return <Notice tone="good">{transfer.text}</Notice>;
     case 'failed':
       return <Notice>{transfer.text}</Notice>;
-    case 'too-large':
+    case 'use-command':
       return (
         <>
-          <Notice tone="warn">It is larger than {limit}. Use this command instead:</Notice>
+          <Notice tone="warn">{transfer.text} Use this command instead:</Notice>
           <Command words={transfer.command} />
         </>
       );

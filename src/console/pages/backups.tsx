@@ -69,6 +69,14 @@ const failureFigure = (backups: ClusterBackups, alarms: ClusterOverview['alarms'
   return [title, <Time key="failure" time={at} />, `${node}: ${error}`] as const;
 };
 
+/** The leader lists only the ranges that it has lately seen in the store. */
+const whyNoRange = (archive: Status['archive'], isSuspect: boolean): string => {
+  if (archive?.state === 'unknown') return 'Unknown, because the leader has not reported.';
+  return isSuspect
+    ? 'Unknown, because the leader does not see any now. Check that the store is reachable and still has its backups.'
+    : 'The leader has not found a backup in the store so far.';
+};
+
 export const BackupsPage = () => {
   const { value, error } = useLoad(
     (signal) =>
@@ -135,11 +143,7 @@ export const BackupsPage = () => {
           <Card title="Restorable ranges" note="any moment within them can be restored">
             <List
               items={archive?.ranges?.toReversed() ?? []}
-              empty={
-                archive?.state === 'unknown'
-                  ? 'Unknown, because the leader has not reported.'
-                  : 'There is none before the first backup is stored.'
-              }
+              empty={whyNoRange(archive, Boolean(ofCluster?.newest) || alarms.length > 0)}
               columns={{
                 From: ({ from }) => formatTime(from),
                 To: ({ to }) => formatTime(to),

@@ -253,7 +253,12 @@ const Requests = ({ queries }: { readonly queries: readonly RunningRequest[] }) 
         // A button must not pass to another request between two refreshes.
         keyOf={({ node, id }) => `${node} ${id}`}
         columns={{
-          Statement: ({ text }) => <code class="wrap">{text}</code>,
+          Statement: ({ text, statements }) => (
+            <span class="wrap">
+              <code>{text}</code>
+              {statements > 1 && ` (first of ${plural(statements, 'statement')})`}
+            </span>
+          ),
           Node: ({ node }) => node,
           User: ({ user }) => user,
           State: ({ state }) => <Badge>{state}</Badge>,
@@ -273,7 +278,20 @@ const Requests = ({ queries }: { readonly queries: readonly RunningRequest[] }) 
           onConfirm={() => cancel(chosen.id)}
           onClose={() => setChosen(undefined)}
         >
-          <p>Nothing of it is applied, and its client gets an error.</p>
+          {chosen.acknowledged_writes === undefined ? (
+            <p>Nothing of it is applied, and its client gets an error.</p>
+          ) : (
+            <Notice>
+              <b>{plural(chosen.acknowledged_writes, 'acknowledged write')} would be lost.</b> A
+              client that queues a write is told of success at once, and gets no error.
+            </Notice>
+          )}
+          {chosen.statements > 0 && (
+            <p>
+              It has {plural(chosen.statements, 'statement')}
+              {chosen.statements > 1 && ', of which the first is'}:
+            </p>
+          )}
           <Code>{chosen.text}</Code>
         </Question>
       )}

@@ -2,31 +2,19 @@
 
 import type { EditorView } from '@codemirror/view';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { ClientStream, type Outcome, runOwnQuery } from '#console/api/hrana.ts';
+import { runOwnQuery } from '#console/api/hrana.ts';
+import { type Run, runScript } from '#console/api/script.ts';
 import { listedTables, may, mayReadSchema } from '#console/api/session.ts';
-import { quoteName, storageClassOf, textOf } from '#console/sql/values.ts';
-import { Button, Empty, Notice, Panel, Spinner } from '#console/widgets/basics.tsx';
+import { ownPlanPrefix } from '#console/sql/own-queries.ts';
+import { quoteName } from '#console/sql/values.ts';
+import { Button, Empty, Panel, Progress } from '#console/widgets/basics.tsx';
 import { Editor, type Schema } from '#console/widgets/editor.tsx';
-import { formatDuration, plural } from '#console/widgets/format.ts';
-import { ExportButtons, Grid } from '#console/widgets/grid.tsx';
-import { messageOf, useLoad } from '#console/widgets/load.ts';
-import { PlanSteps } from '#console/widgets/plan.tsx';
+import { useLoad } from '#console/widgets/load.ts';
+import { beginWork } from '#console/widgets/work.tsx';
 import { splitScript } from '#db/sql/split-sql.ts';
-
-interface Result {
-  readonly sql: string;
-  readonly ms: number;
-  /** A string is an error. */
-  readonly outcome: Outcome | string;
-}
-
-interface Run {
-  readonly results: readonly Result[];
-  readonly warning: string;
-}
+import { RunResults } from './run-results.tsx';
 
 const historyEntriesMax = 50;
-const planPrefix = 'EXPLAIN QUERY PLAN ';
 
 const readSchema = async (signal: AbortSignal): Promise<Schema> => {
   const listed = listedTables();
@@ -40,34 +28,6 @@ const readSchema = async (signal: AbortSignal): Promise<Schema> => {
     signal,
   );
   return Object.fromEntries(rows.map(([name, columns]) => [name, JSON.parse(String(columns))]));
-};
-
-/** Runs the statements in order, until one fails. */
-const runScript = async (
-  statements: readonly string[],
-  signal: AbortSignal,
-  onProgress: (done: number) => void,
-): Promise<Run> => {
-  const stream = new ClientStream();
-  const results: Result[] = [];
-  for (const sql of statements) {
-    const startMs = performance.now();
-    const outcome = await stream
-      .run(sql, signal)
-      .catch((error: unknown) =>
-        signal.aborted
-          ? 'Cancelled. A write that had already started may still be applied.'
-          : messageOf(error),
-      );
-    onProgress(results.push({ sql, outcome, ms: performance.now() - startMs }));
-    if (typeof outcome === 'string' || outcome.isTruncated) break;
-  }
-  const skipped = statements.length - results.length;
-  const warnings = [
-    skipped > 0 && `${plural(skipped, 'later statement')} did not run.`,
-    (await stream.close()) && 'The transaction was rolled back. Run BEGIN and COMMIT together.',
-  ];
-  return { results, warning: warnings.filter(Boolean).join(' ') };
 };
 
 /** The tab's storage may be full. */
@@ -86,7 +46,6 @@ export const QueryPage = () => {
   const [running, setRunning] = useState<AbortController>();
   const [progress, setProgress] = useState('');
   const [run, setRun] = useState<Run>();
-  const [shown, setShown] = useState(0);
   const [isHistoryOpen, setHistoryOpen] = useState(false);
   const schema = useLoad(readSchema, [run]).value;
   useEffect(() => () => running?.abort(), [running]);
@@ -104,20 +63,22 @@ export const QueryPage = () => {
       JSON.stringify([...new Set([text, ...readHistory()])].slice(0, historyEntriesMax)),
     );
     const controller = new AbortController();
+    const endWork = beginWork({
+      loss: 'The SQL that is running is cancelled. What it has committed stays.',
+      stop: () => controller.abort(),
+    });
+    const showProgress = (done: number): void =>
+      setProgress(statements.length > 1 ? `${done} of ${statements.length} statements` : 'Running');
     setRunning(controller);
-    setProgress('');
-    const finished = await runScript(statements, controller.signal, (done) =>
-      setProgress(statements.length > 1 ? `${done} of ${statements.length} statements` : ''),
-    );
-    setRun(finished);
-    setShown(finished.results.length - 1);
+    showProgress(0);
+    setRun(await runScript(statements, controller.signal, showProgress));
+    endWork();
     setRunning(undefined);
   };
 
   const setText = (insert: string): void =>
     editor.current?.dispatch({ changes: { from: 0, to: editor.current.state.doc.length, insert } });
 
-  const result = run?.results[shown];
   const [firstTable] = Object.keys(schema ?? {});
   const example =
     firstTable === undefined
@@ -130,15 +91,20 @@ export const QueryPage = () => {
         <Button class="quiet" icon="history" onClick={() => setHistoryOpen(true)}>
           History
         </Button>
-        <Button icon="plan" disabled={running !== undefined} onClick={() => void start(planPrefix)}>
+        <Button
+          icon="plan"
+          disabled={running !== undefined}
+          onClick={() => void start(ownPlanPrefix)}
+        >
           Plan
         </Button>
         <Button
           class="primary"
-          icon={running ? 'stop' : 'play'}
-          onClick={() => (running ? running.abort() : void start(''))}
+          icon="play"
+          aria-disabled={running !== undefined}
+          onClick={() => void start('')}
         >
-          {running ? 'Cancel' : 'Run'}
+          Run
         </Button>
       </header>
       <Editor
@@ -150,33 +116,10 @@ export const QueryPage = () => {
       />
       {running && (
         <div class="empty">
-          <Spinner />
-          {progress}
+          <Progress onCancel={() => running.abort()}>{progress}</Progress>
         </div>
       )}
-      {!running && run && result && (
-        <>
-          <div class="toolbar summary">
-            {run.results.length > 1 && (
-              <select
-                aria-label="Statement"
-                value={shown}
-                onChange={({ currentTarget }) => setShown(currentTarget.selectedIndex)}
-              >
-                {run.results.map(({ sql }, at) => (
-                  <option key={at} value={at}>{`${at + 1}. ${sql.slice(0, 60)}`}</option>
-                ))}
-              </select>
-            )}
-            <p role="status">{summaryOf(result)}</p>
-            {typeof result.outcome !== 'string' && result.outcome.columns.length > 0 && (
-              <ExportButtons {...result.outcome} />
-            )}
-          </div>
-          <Notice tone="warn">{run.warning}</Notice>
-          <ResultView key={shown} {...result} />
-        </>
-      )}
+      {!running && run && <RunResults {...run} />}
       {!running && !run && (
         <Empty icon="query" title="Run a query">
           <p>
@@ -207,47 +150,5 @@ export const QueryPage = () => {
         </Panel>
       )}
     </div>
-  );
-};
-
-const summaryOf = ({ outcome, ms }: Result): string => {
-  if (typeof outcome === 'string') return 'Failed';
-  const { columns, rows, changes, isTruncated } = outcome;
-  const what =
-    columns.length === 0 ? `${plural(changes, 'row')} changed` : plural(rows.length, 'row');
-  return `${isTruncated ? 'Only the first ' : ''}${what} · ${formatDuration(ms)}`;
-};
-
-const ResultView = ({ sql, outcome }: Result) => {
-  const [opened, setOpened] = useState<number>();
-  if (typeof outcome === 'string') return <Notice>{outcome}</Notice>;
-  const { columns, rows } = outcome;
-  if (columns.length === 0) return <Empty icon="check" title="Done" />;
-  if (/^EXPLAIN\s+QUERY\s/i.test(sql) && rows.length > 0) {
-    return (
-      // biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it
-      <section class="plan" aria-label="Query plan" tabIndex={0}>
-        <PlanSteps rows={rows} parent={0n} />
-      </section>
-    );
-  }
-  return (
-    <>
-      <Grid columns={columns} rows={rows} onOpen={setOpened} />
-      {opened !== undefined && (
-        <Panel title={`Row ${opened + 1}`} onClose={() => setOpened(undefined)}>
-          <div class="fields">
-            {rows[opened]?.map((value, at) => (
-              <label key={at}>
-                <span>
-                  {columns[at]} <small>{storageClassOf(value)}</small>
-                </span>
-                <textarea readOnly rows={1} value={textOf(value)} />
-              </label>
-            ))}
-          </div>
-        </Panel>
-      )}
-    </>
   );
 };

@@ -11,6 +11,11 @@ interface User {
   readonly has_password: boolean;
   readonly tables?: TableRules;
   readonly allow_from?: readonly string[];
+  readonly statement_deadline_ms?: number;
+  readonly write_timeout_ms?: number;
+  readonly libsql_read_level?: string;
+  readonly libsql_freshness_ms?: number;
+  readonly audit_reads?: boolean;
   readonly tokens: readonly { id: string; expires: string; note?: string; perms?: string[] }[];
   readonly signers: readonly { readonly id: string; readonly accepts: string }[];
 }
@@ -18,9 +23,12 @@ interface User {
 interface Denial {
   readonly time: string;
   readonly user?: string;
+  readonly token?: string;
   readonly address?: string;
   readonly action?: string;
   readonly code?: string;
+  /** The message of the error, which names the table that a rule denied. */
+  readonly detail?: string;
   readonly repeated?: number;
 }
 
@@ -36,13 +44,20 @@ const Expiry = ({ time, isSoon }: { readonly time: string; readonly isSoon: bool
 
 const badges = (names: readonly string[]) => names.map((name) => <Badge key={name}>{name}</Badge>);
 
-const describeRules = ({ tables, allow_from: addresses }: User): string =>
+const describeLimit = (name: string, ms: number | undefined) => ms && `${name} ${ms / 1000}s`;
+
+const describeRules = ({ tables, allow_from: addresses, ...limits }: User): string =>
   [
     tables && `reads ${tables.read.join(', ') || 'nothing'}`,
     tables && `writes ${tables.write.join(', ') || 'nothing'}`,
     tables?.views && `reads the views ${tables.views.join(', ')}`,
     tables?.schema && 'reads the schema',
     addresses && `from ${addresses.join(', ')}`,
+    describeLimit('deadline', limits.statement_deadline_ms),
+    describeLimit('write timeout', limits.write_timeout_ms),
+    limits.libsql_read_level && `libSQL reads at the level ${limits.libsql_read_level}`,
+    describeLimit('freshness', limits.libsql_freshness_ms),
+    limits.audit_reads && 'its reads are audited',
   ]
     .filter(Boolean)
     .join('; ');
@@ -136,9 +151,14 @@ export const SecurityPage = () => {
               columns={{
                 When: ({ time }) => <Time time={time} />,
                 User: ({ user }) => user ?? '–',
+                Token: ({ token }) => (token ? <code>{token}</code> : '–'),
                 Address: ({ address }) => <code>{address}</code>,
                 Request: ({ action }) => <code>{action}</code>,
-                Reason: ({ code }) => <Badge tone="warn">{code}</Badge>,
+                Reason: ({ code, detail }) => (
+                  <span class="wrap">
+                    <Badge tone="warn">{code}</Badge> {detail}
+                  </span>
+                ),
                 Times: ({ repeated = 1 }) => repeated,
               }}
             />

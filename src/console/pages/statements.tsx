@@ -1,10 +1,10 @@
 // The statements page: which statements cost the cluster the most, and their plans.
 import { useState } from 'preact/hooks';
 import type { ListedStatement, StatementList } from '#base/json/statement-statistics.ts';
-import { runOwnQuery, runSql } from '#console/api/hrana.ts';
-import { getJson, may, request } from '#console/api/session.ts';
+import { runOwnQuery, runRead } from '#console/api/hrana.ts';
+import { ApiError, getJson, may, request } from '#console/api/session.ts';
 import { isOwnQuery } from '#console/sql/own-queries.ts';
-import { explainOf, scannedTables } from '#console/sql/plan.ts';
+import { explainOf, fullScansOf, mayHidePosition, scannedTables } from '#console/sql/plan.ts';
 import { quoteName } from '#console/sql/values.ts';
 import {
   Button,
@@ -157,14 +157,25 @@ export const StatementsPage = () => {
 
 const namesOf = (members: StatementList['unanswered']): string => members.join(', ');
 
-/** The plan is a query of the console's own user, so its permissions and table rules apply. */
+/**
+ * The plan is a query of the console's own user, so its permissions and table rules apply.
+ *
+ * @returns a string that says why there is none
+ */
 const loadPlan = async (text: string, signal: AbortSignal) => {
   const explain = explainOf(text);
-  if (explain === undefined || text.endsWith('…'))
-    throw new Error('Only the start of this statement was recorded, so it has no plan.');
-  const { rows } = await runSql(explain.sql, signal, explain.parameters);
+  if (explain === undefined || text.endsWith('…')) return 'only its start was recorded';
+  if (mayHidePosition(text))
+    return 'it may group or sort by the number of a column, which was not recorded';
+  const outcome = await runRead(explain.sql, signal, explain).catch((error: unknown) => {
+    if (error instanceof ApiError && error.code === 'SQLITE_ERROR') return error;
+    throw error;
+  });
+  if (outcome instanceof ApiError)
+    return `SQLite cannot prepare it as it was recorded, without its values (${outcome.message})`;
+  const { rows } = outcome;
   const largeTables: string[] = [];
-  const steps = rows.map(([, , , step]) => String(step));
+  const steps = fullScansOf(text, rows).map(([, , , step]) => String(step));
   for (const table of scannedTables(text, steps)) {
     const probe = `SELECT 1 FROM ${quoteName(table)} LIMIT 1 OFFSET ${largeTableRows - 1}`;
     // An alias within a view names no table.
@@ -175,13 +186,19 @@ const loadPlan = async (text: string, signal: AbortSignal) => {
 };
 
 const PlanPanel = ({ text, onClose }: { readonly text: string; readonly onClose: () => void }) => {
-  const { value, error, isLoading } = useLoad((signal) => loadPlan(text, signal), [text]);
+  const { value: loaded, error, isLoading } = useLoad((signal) => loadPlan(text, signal), [text]);
+  const value = typeof loaded === 'string' ? undefined : loaded;
   return (
     <Panel title="Plan" onClose={onClose}>
       <div class="fields">
         <code>{text}</code>
         <Notice>{error}</Notice>
         {isLoading && <Spinner />}
+        {typeof loaded === 'string' && (
+          <Notice tone="warn">
+            This statement has no plan here: {loaded}. Use Plan on the query page, with the values.
+          </Notice>
+        )}
         {value?.largeTables.map((table) => (
           <Notice key={table} tone="warn">
             It scans the large table <code>{table}</code>, which has at least{' '}
@@ -192,7 +209,7 @@ const PlanPanel = ({ text, onClose }: { readonly text: string; readonly onClose:
         {value && (
           <section class="plan" aria-label="Query plan">
             {value.rows.length === 0 && 'It searches no table.'}
-            <PlanSteps rows={value.rows} parent={0n} />
+            <PlanSteps sql={text} rows={value.rows} />
           </section>
         )}
         <p>The values are not recorded. With them, SQLite may choose another plan.</p>

@@ -1,4 +1,5 @@
 // A table's structure, and the statements that browse and edit its rows.
+import { keywordOf, tokensOf } from '#db/sql/tokenizer.ts';
 import { literalOf, quoteName, type StorageClass, type Value } from './values.ts';
 
 export interface Column {
@@ -25,6 +26,7 @@ export interface Table {
   readonly hasRowid: boolean;
   /** Its CREATE statement. */
   readonly sql: string;
+  readonly mayHaveTriggers: boolean;
   readonly columns: readonly Column[];
   readonly indexes: readonly Index[];
 }
@@ -46,7 +48,9 @@ export const listTables = async (
 export const readTable = async (query: Query, name: string): Promise<Table> => {
   const table = literalOf(name);
   const [[about], columns, indexes] = await Promise.all([
-    query(`SELECT l.type, l.wr, s.sql FROM pragma_table_list(${table}) l, sqlite_schema s
+    query(`SELECT l.type, l.wr, s.sql, EXISTS (SELECT 1 FROM sqlite_schema
+        WHERE type = 'trigger' AND tbl_name = l.name COLLATE NOCASE)
+      FROM pragma_table_list(${table}) l, sqlite_schema s
       WHERE s.name = l.name AND s.type <> 'trigger' AND l.schema = 'main'`),
     query(`SELECT name, type, "notnull", dflt_value, pk, hidden FROM pragma_table_xinfo(${table})
       WHERE hidden <> 1`),
@@ -55,12 +59,13 @@ export const readTable = async (query: Query, name: string): Promise<Table> => {
       FROM pragma_index_list(${table}) l, pragma_index_xinfo(l.name) x WHERE x.key GROUP BY l.name`),
   ]);
   if (about === undefined) throw new Error(`There is no table ${name}.`);
-  const [kind, isWithoutRowid, sql] = about;
+  const [kind, isWithoutRowid, sql, hasTriggers] = about;
   return {
     name,
     kind: kind as Table['kind'],
     hasRowid: kind === 'table' && !isWithoutRowid,
     sql: String(sql),
+    mayHaveTriggers: Boolean(hasTriggers),
     columns: columns.map(([column, type, notNull, defaultSql, key, hidden]) => ({
       name: String(column),
       type: String(type),
@@ -94,7 +99,7 @@ export const guessTable = async (
   const { columns: names, types } = await select('*');
   const columns = names.map((column, at) => ({ name: column, type: types[at] ?? '', ...unknown }));
   const kind = hasRowid ? 'table' : 'view';
-  return { name, kind, hasRowid, sql: '', columns, indexes: [] };
+  return { name, kind, hasRowid, sql: '', mayHaveTriggers: true, columns, indexes: [] };
 };
 
 /** What a form proposes for a column (https://sqlite.org/datatype3.html, section 3.1). */
@@ -152,15 +157,19 @@ export const countRows = async (query: Query, selects: readonly string[]): Promi
 /**
  * Selects the columns in their order, and then the rowid if the table has one.
  *
+ * @param withBytes adds the bytes of each column; see `hasDamagedText`
  * @throws Error if `sort` names no column of the table
  */
 export const selectSql = (
   table: Table,
   conditions: readonly string[],
   sort: Sort | undefined,
+  withBytes = false,
 ): string => {
   const rowid = [rowidNameOf(table) ?? []].flat();
-  const columns = [...table.columns.map(({ name }) => quoteName(name)), ...rowid];
+  const names = table.columns.map(({ name }) => quoteName(name));
+  const bytes = names.map((name) => `iif(typeof(${name}) = 'text', CAST(${name} AS BLOB), NULL)`);
+  const columns = [...names, ...rowid, ...(withBytes ? bytes : [])];
   const keys = table.columns.filter(({ isKey }) => isKey).map(({ name }) => quoteName(name));
   const order = [
     ...(sort === undefined
@@ -178,61 +187,114 @@ export const selectSql = (
 /** New values by column name. */
 export type Changes = ReadonlyMap<string, Value>;
 
-/** A large value would bury the statement, and invalid UTF-8 has not reached the browser intact. */
-const isComparable = (value: Value): boolean =>
-  (typeof value !== 'string' && !(value instanceof Uint8Array)) ||
-  (value.length <= 1000 && !(typeof value === 'string' && value.includes('\ufffd')));
+type Row = readonly Value[];
 
 /**
- * Matches the row of `selectSql` and no other, and only if the columns `unchanged` still have their
- * values.
+ * Whether a value may be invalid UTF-8, which does not reach the browser intact. To find such a row
+ * again, select it `withBytes`.
  */
-const rowConditionsOf = (
-  table: Table,
-  row: readonly Value[],
-  unchanged: readonly string[],
-): readonly string[] => {
-  const names = table.columns.map(({ name }) => name);
-  const oldValue = (name: string): Value => row[names.indexOf(name)] ?? null;
-  const keys = table.columns.filter(({ isKey }) => isKey).map(({ name }) => name);
-  const index = table.indexes.find(({ isPrimaryKey }) => isPrimaryKey);
-  const equals = (name: string): string => {
-    // The key is unique by the collation of its index, which may not be that of the column.
-    const collation = index?.columns.find((column) => column.name === name)?.collation;
-    const mayDiffer = collation !== undefined && /\bCOLLATE\b/i.test(table.sql);
-    return `${quoteName(name)} = ${literalOf(oldValue(name))}${mayDiffer ? ` COLLATE ${quoteName(collation)}` : ''}`;
-  };
-  const is = (name: string): string => `${quoteName(name)} IS ${literalOf(oldValue(name))}`;
-  const guards = (columns: readonly string[]) =>
-    columns.filter((name) => isComparable(oldValue(name))).map(is);
-  // A primary key may be NULL. A rowid may be reused or renumbered, so the other values must fit.
-  return keys.length > 0 && keys.every((name) => oldValue(name) !== null)
-    ? [...keys.map(equals), ...guards(unchanged.filter((name) => !keys.includes(name)))]
-    : [`${rowidNameOf(table)} = ${literalOf(row[names.length] ?? null)}`, ...guards(names)];
+export const hasDamagedText = (value: Value): boolean =>
+  typeof value === 'string' && value.includes('\ufffd');
+
+/** The stored bytes of a text in a row of `selectSql`, if they are not those of its value. */
+export const damagedBytesOf = (table: Table, row: Row, at: number): Uint8Array | undefined => {
+  const value = row[at] ?? null;
+  const bytes = row[table.columns.length + (rowidNameOf(table) === undefined ? 0 : 1) + at];
+  if (!hasDamagedText(value) || !(bytes instanceof Uint8Array)) return undefined;
+  return literalOf(bytes) === literalOf(new TextEncoder().encode(String(value)))
+    ? undefined
+    : bytes;
 };
 
-/** `ON CONFLICT REPLACE` would delete another row. A guessed table, without `sql`, may have it. */
-const onConflictOf = ({ sql }: Table): string =>
-  sql === '' || /\bREPLACE\b/i.test(sql) ? ' OR ABORT' : '';
+const storedLiteralOf = (table: Table, row: Row, column: Column): string => {
+  const at = table.columns.indexOf(column);
+  const bytes = damagedBytesOf(table, row, at);
+  return bytes ? `CAST(${literalOf(bytes)} AS TEXT)` : literalOf(row[at] ?? null);
+};
 
-export const updateSql = (table: Table, row: readonly Value[], changes: Changes): string => {
+/** A guessed table, without `sql`, may have any clause. */
+const mayCollate = ({ sql }: Table): boolean => sql === '' || /\bCOLLATE\b/i.test(sql);
+
+/** The key of a row, unless a part of it is NULL, which many rows may have. */
+const keyColumnsOf = ({ columns }: Table, row: Row): readonly Column[] =>
+  columns.some(({ isKey }, at) => isKey && row[at] === null)
+    ? []
+    : columns.filter(({ isKey }) => isKey);
+
+/** Finds the row that now has the key or rowid of a row of `selectSql`. */
+const keyConditionsOf = (table: Table, row: Row): readonly string[] => {
+  const keys = keyColumnsOf(table, row);
+  if (keys.length === 0)
+    return [`${rowidNameOf(table)} = ${literalOf(row[table.columns.length] ?? null)}`];
+  const index = table.indexes.find(({ isPrimaryKey }) => isPrimaryKey);
+  return keys.map((column) => {
+    // The key is unique by the collation of its index, which may not be that of the column.
+    const collation = index?.columns.find(({ name }) => name === column.name)?.collation;
+    const collate = collation && mayCollate(table) ? ` COLLATE ${quoteName(collation)}` : '';
+    return `${quoteName(column.name)} = ${storedLiteralOf(table, row, column)}${collate}`;
+  });
+};
+
+/**
+ * Matches a row of `selectSql` only while all of it is as it was read. Its key alone does not
+ * suffice, because a new row can get the key of a deleted one.
+ */
+const rowConditionsOf = (table: Table, row: Row): readonly string[] => {
+  const keys = keyColumnsOf(table, row);
+  const pairs = table.columns.flatMap((column, at) => {
+    const collate = typeof row[at] === 'string' && mayCollate(table) ? ' COLLATE BINARY' : '';
+    if (column.isGenerated || (keys.includes(column) && collate === '')) return [];
+    return [[quoteName(column.name), storedLiteralOf(table, row, column) + collate]];
+  });
+  // A comparison for each column of a wide table would exceed SQLite's limit on depth.
+  const [names, values] = [0, 1].map((side) => pairs.map((pair) => pair[side]).join(', '));
+  const isUnchanged = pairs.length > 1 ? `(${names}) IS (${values})` : `${names} IS ${values}`;
+  return [...keyConditionsOf(table, row), ...(pairs.length > 0 ? [isUnchanged] : [])];
+};
+
+/** Whether a key has `ON CONFLICT REPLACE`, which would delete another row. */
+const mayReplaceRows = ({ sql }: Table): boolean => {
+  const keywords = tokensOf(sql).map((token) => keywordOf(sql, token));
+  return sql === '' || /(?<!NULL) ON CONFLICT REPLACE\b/.test(keywords.join(' '));
+};
+
+const mayBeUnique = ({ sql, columns, indexes }: Table, changes: Changes): boolean => {
+  const unique = indexes.filter(({ isUnique }) => isUnique).flatMap((index) => index.columns);
+  const isUnique = (column: Column) =>
+    column.isKey || unique.some(({ name }) => name === column.name);
+  return (
+    sql === '' ||
+    columns.some((column) => (changes.has(column.name) || column.isGenerated) && isUnique(column))
+  );
+};
+
+/** `OR ABORT` also overrides the `OR IGNORE` of a trigger, so it is added only if it is needed. */
+export const updateSql = (table: Table, row: Row, changes: Changes): string => {
+  const verb = mayReplaceRows(table) && mayBeUnique(table, changes) ? 'UPDATE OR ABORT' : 'UPDATE';
   const assignments = [...changes].map(
     ([name, value]) => `${quoteName(name)} = ${literalOf(value)}`,
   );
-  const where = rowConditionsOf(table, row, [...changes.keys()]).join('\n  AND ');
-  return `UPDATE${onConflictOf(table)} ${quoteName(table.name)}\nSET ${assignments.join(',\n    ')}\nWHERE ${where}`;
+  const where = rowConditionsOf(table, row).join('\n  AND ');
+  return `${verb} ${quoteName(table.name)}\nSET ${assignments.join(',\n    ')}\nWHERE ${where}`;
 };
 
-/** Matches these rows of `selectSql`, of which there is at least one, and no others. */
-export const rowsConditionOf = (table: Table, rows: readonly (readonly Value[])[]): string =>
-  rows.map((row) => rowConditionsOf(table, row, []).join(' AND ')).join('\n   OR ');
+/** Finds these rows of `selectSql`, of which there is at least one, by their keys. */
+export const rowsConditionOf = (table: Table, rows: readonly Row[]): string =>
+  rows.map((row) => keyConditionsOf(table, row).join(' AND ')).join(' OR ');
 
-export const deleteSql = (table: Table, rows: readonly (readonly Value[])[]): string =>
-  `DELETE FROM ${quoteName(table.name)}\nWHERE ${rowsConditionOf(table, rows)}`;
+export const deleteSql = (table: Table, rows: readonly Row[]): string => {
+  const where = rows.map((row) => rowConditionsOf(table, row).join(' AND ')).join('\n   OR ');
+  return `DELETE FROM ${quoteName(table.name)}\nWHERE ${where}`;
+};
 
+/** Replaces no row. `DO NOTHING` leaves triggers alone, but `OR ABORT` names the conflict. */
 export const insertSql = (table: Table, changes: Changes): string => {
-  const into = `INSERT${onConflictOf(table)} INTO ${quoteName(table.name)}`;
+  const mayReplace = mayReplaceRows(table);
+  const skipsConflict = mayReplace && table.mayHaveTriggers && changes.size > 0;
+  const verb = mayReplace && !skipsConflict ? 'INSERT OR ABORT' : 'INSERT';
+  const into = `${verb} INTO ${quoteName(table.name)}`;
   if (changes.size === 0) return `${into} DEFAULT VALUES`;
   const names = [...changes.keys()].map(quoteName).join(', ');
-  return `${into} (${names})\nVALUES (${[...changes.values()].map(literalOf).join(', ')})`;
+  const values = [...changes.values()].map(literalOf).join(', ');
+  return `${into} (${names})\nVALUES (${values})${skipsConflict ? '\nON CONFLICT DO NOTHING' : ''}`;
 };

@@ -48,10 +48,24 @@ type ButtonProps = ComponentProps<'button'> & {
   readonly icon?: IconName;
   /** The name of a button that shows only its icon. */
   readonly label?: string;
+  /** People click it several times in a row on purpose, as to turn pages. */
+  readonly isRepeatable?: boolean;
 };
 
-export const Button = ({ icon, label, children, ...rest }: ButtonProps) => (
-  <button type="button" aria-label={label} title={label} {...rest}>
+/**
+ * The second click of a double click does nothing. It would repeat the first, or undo it through a
+ * button that has just appeared in the same place.
+ */
+export const Button = ({ icon, label, isRepeatable, onClick, children, ...rest }: ButtonProps) => (
+  <button
+    type="button"
+    aria-label={label}
+    title={label}
+    onClick={(event) =>
+      event.detail > 1 && !isRepeatable ? event.preventDefault() : onClick?.(event)
+    }
+    {...rest}
+  >
     {icon && <Icon name={icon} />}
     {children}
   </button>
@@ -120,6 +134,22 @@ export const Code = ({ children }: Parent) => (
 );
 
 export const Spinner = () => <div class="spinner" role="status" aria-label="Loading" />;
+
+/**
+ * Running work. Its Cancel has a place of its own, which the button that starts the work never
+ * takes, so that no second click does the opposite of the first, however late it comes.
+ */
+export const Progress = (props: Parent & { readonly onCancel?: (() => void) | undefined }) => (
+  <div class="progress">
+    <Spinner />
+    <span>{props.children}</span>
+    {props.onCancel && (
+      <Button icon="stop" onClick={props.onCancel}>
+        Cancel
+      </Button>
+    )}
+  </div>
+);
 
 export const Time = ({ time }: { readonly time: string }) => (
   <time dateTime={time} title={formatTime(time)}>
@@ -204,7 +234,7 @@ export const List = <Item,>(props: {
     </div>
   );
 
-/** A modal panel. The browser traps the focus in it, and Escape closes it. */
+/** A modal panel, in which the browser traps the focus. It is open for as long as it is rendered. */
 export const Panel = (
   props: Parent & {
     readonly title: string;
@@ -219,7 +249,21 @@ export const Panel = (
     return () => queueMicrotask(() => opener instanceof HTMLElement && opener.focus());
   }, []);
   return (
-    <dialog ref={dialog} class={props.placement} aria-label={props.title} onClose={props.onClose}>
+    <dialog
+      ref={dialog}
+      class={props.placement}
+      aria-label={props.title}
+      onKeyDown={(event) => {
+        if (event.key !== 'Escape' || event.isComposing) return;
+        event.preventDefault();
+        props.onClose();
+      }}
+      // The browser also closes it by itself, as for a phone's Back, but `onClose` may ask first.
+      onClose={() => {
+        dialog.current?.showModal();
+        props.onClose();
+      }}
+    >
       <header>
         <h2>{props.title}</h2>
         <Button class="quiet" icon="close" label="Close" onClick={props.onClose} />
@@ -235,6 +279,8 @@ export const Question = (
     readonly title: string;
     /** The text of the button that confirms. */
     readonly action: string;
+    /** The text of the other button. */
+    readonly refusal?: string;
     readonly isDisabled?: boolean;
     /** The action has begun, and can no longer be cancelled. */
     readonly isBusy?: boolean;
@@ -245,7 +291,11 @@ export const Question = (
   <Panel title={props.title} placement="center" onClose={props.onClose}>
     <div class="fields">{props.children}</div>
     <footer>
-      {props.isBusy ? <Spinner /> : <Button onClick={props.onClose}>Cancel</Button>}
+      {props.isBusy ? (
+        <Spinner />
+      ) : (
+        <Button onClick={props.onClose}>{props.refusal ?? 'Cancel'}</Button>
+      )}
       <Button class="danger" disabled={props.isDisabled || props.isBusy} onClick={props.onConfirm}>
         {props.action}
       </Button>

@@ -3,9 +3,11 @@ import {
   acceptCompletion,
   autocompletion,
   type CompletionContext,
+  type CompletionSource,
   closeBrackets,
   closeBracketsKeymap,
   completeFromList,
+  completionKeymap,
   ifNotIn,
 } from '@codemirror/autocomplete';
 import { defaultKeymap, history, historyKeymap } from '@codemirror/commands';
@@ -16,6 +18,7 @@ import { EditorView, keymap, lineNumbers, placeholder } from '@codemirror/view';
 import { tags } from '@lezer/highlight';
 import type { RefObject } from 'preact';
 import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
+import { endsInProse } from '#console/sql/script.ts';
 import { functionNames, keywords, otherWords } from '#console/sql/vocabulary.ts';
 
 /** Column names by table. */
@@ -65,7 +68,7 @@ const dialect = SQLDialect.define({
 });
 
 const completeWord = ifNotIn(
-  ['QuotedIdentifier', 'String', 'LineComment', 'BlockComment', '.', 'CompositeIdentifier'],
+  ['QuotedIdentifier', '.', 'CompositeIdentifier'],
   completeFromList([
     ...[...keywords, ...otherWords].map((word) => ({ label: word.toUpperCase(), boost: -1 })),
     ...functionNames.map((label) => ({ label, detail: 'function', boost: -2 })),
@@ -73,22 +76,28 @@ const completeWord = ifNotIn(
 );
 
 /** CodeMirror completes columns only after `table.`. This adds those of the tables in the text. */
+const columnCompletionOf = (schema: Schema) => (context: CompletionContext) => {
+  const word = context.matchBefore(/[.'"]?\w+/);
+  if (word === null || /^\W/.test(word.text)) return null;
+  const words = new Set(context.state.doc.toString().toLowerCase().split(/\W+/));
+  const options = Object.entries(schema)
+    .filter(([table]) => words.has(table.toLowerCase()))
+    .flatMap(([detail, columns]) => columns.map((label) => ({ label, detail, boost: 1 })))
+    .filter(({ label }) => /^\w+$/.test(label));
+  return { from: word.from, options, validFor: /^\w*$/ };
+};
+
+/** It asks our tokenizer, because CodeMirror's parser may lag behind the text. */
+const outsideProse =
+  (source: CompletionSource): CompletionSource =>
+  (context) =>
+    endsInProse(context.state.sliceDoc(0, context.pos)) ? null : source(context);
+
 const languageOf = (schema: Schema) => [
   dialect.language,
-  dialect.language.data.of({ autocomplete: schemaCompletionSource({ dialect, schema }) }),
-  dialect.language.data.of({ autocomplete: completeWord }),
-  dialect.language.data.of({
-    autocomplete: (context: CompletionContext) => {
-      const word = context.matchBefore(/[.'"]?\w+/);
-      if (word === null || /^\W/.test(word.text)) return null;
-      const words = new Set(context.state.doc.toString().toLowerCase().split(/\W+/));
-      const options = Object.entries(schema)
-        .filter(([table]) => words.has(table.toLowerCase()))
-        .flatMap(([detail, columns]) => columns.map((label) => ({ label, detail, boost: 1 })))
-        .filter(({ label }) => /^\w+$/.test(label));
-      return { from: word.from, options, validFor: /^\w*$/ };
-    },
-  }),
+  ...[schemaCompletionSource({ dialect, schema }), completeWord, columnCompletionOf(schema)].map(
+    (source) => dialect.language.data.of({ autocomplete: outsideProse(source) }),
+  ),
 ];
 
 const language = new Compartment();
@@ -117,6 +126,8 @@ export const Editor = (props: {
         keymap.of([
           { key: 'Mod-Enter', run },
           { key: 'Tab', run: acceptCompletion },
+          // Enter begins a line, whether or not a completion has just appeared.
+          ...completionKeymap.filter(({ key }) => key !== 'Enter'),
           ...closeBracketsKeymap,
           ...defaultKeymap,
           ...historyKeymap,
@@ -126,7 +137,7 @@ export const Editor = (props: {
         history(),
         bracketMatching(),
         closeBrackets(),
-        autocompletion({ icons: false, filterStrict: true }),
+        autocompletion({ icons: false, filterStrict: true, defaultKeymap: false }),
         syntaxHighlighting(highlighting),
         placeholder('SELECT * FROM …'),
         theme,

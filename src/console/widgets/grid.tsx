@@ -4,9 +4,8 @@
 import { useId, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import type { Rows } from '#console/api/hrana.ts';
 import type { Sort } from '#console/sql/table.ts';
-import { previewOf, storageClassOf, textOf, toCsv, toJson } from '#console/sql/values.ts';
-import { Button, Icon } from './basics.tsx';
-import { saveFile } from './save-file.ts';
+import { previewOf, storageClassOf, textOf } from '#console/sql/values.ts';
+import { Icon } from './basics.tsx';
 
 /** As in console.css. */
 const rowPx = 32;
@@ -210,24 +209,3 @@ export const Grid = (props: GridProps) => {
     </div>
   );
 };
-
-export const ExportButtons = ({ columns, rows }: Rows) => (
-  <>
-    <Button
-      class="quiet"
-      icon="download"
-      label="Export as CSV"
-      onClick={() => saveFile('result.csv', toCsv(columns, rows))}
-    >
-      CSV
-    </Button>
-    <Button
-      class="quiet"
-      icon="download"
-      label="Export as JSON"
-      onClick={() => saveFile('result.json', toJson(columns, rows))}
-    >
-      JSON
-    </Button>
-  </>
-);

@@ -1,22 +1,22 @@
 // A query plan as a tree.
-import type { Outcome } from '#console/api/hrana.ts';
+import { fullScansOf, type PlanRow } from '#console/sql/plan.ts';
 import { Badge } from './basics.tsx';
 
-/** The rows of a plan are: id, parent, an unused column, and a description. */
-export const PlanSteps = ({
-  rows,
-  parent,
-}: Pick<Outcome, 'rows'> & { readonly parent: unknown }) => {
-  const steps = rows.filter((row) => row[1] === parent && row[0] !== parent);
-  return steps.length === 0 ? null : (
-    <ul>
-      {steps.map(([id, , , detail]) => (
-        <li key={id}>
-          <code>{String(detail)}</code>{' '}
-          {/^SCAN (?!CONSTANT)/.test(String(detail)) && <Badge tone="warn">full scan</Badge>}
-          <PlanSteps rows={rows} parent={id} />
-        </li>
-      ))}
-    </ul>
-  );
+export const PlanSteps = (props: { readonly sql: string; readonly rows: readonly PlanRow[] }) => {
+  const scans = fullScansOf(props.sql, props.rows);
+  const stepsBelow = (parent: unknown) => {
+    const steps = props.rows.filter((row) => row[1] === parent && row[0] !== parent);
+    return steps.length === 0 ? null : (
+      <ul>
+        {steps.map((step) => (
+          <li key={step[0]}>
+            <code>{String(step[3])}</code>{' '}
+            {scans.includes(step) && <Badge tone="warn">full scan</Badge>}
+            {stepsBelow(step[0])}
+          </li>
+        ))}
+      </ul>
+    );
+  };
+  return stepsBelow(0n);
 };

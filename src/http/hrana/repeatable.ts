@@ -17,7 +17,7 @@ import { isTransactionId } from '#protocol/command.ts';
 import { formatMark, markPattern } from '#protocol/mark.ts';
 import { atOnce } from '#protocol/sliced.ts';
 import { Attempt, DeadlineMissed, Interrupted, isTransient, OutcomeUnknown } from './attempt.ts';
-import { formatBaton } from './batons.ts';
+import { type Baton, formatBaton, parseBaton } from './batons.ts';
 import {
   Failure,
   pipelineBody,
@@ -74,7 +74,10 @@ const schema = {
   headers,
   body: repeatableBody,
   response: {
-    200: pipelineResults,
+    200: closedObject(
+      { ...pipelineResults.properties, state: Type.Optional(Type.String()) },
+      { description: "One result for each request, as in Hrana's specification." },
+    ),
     default: closedObject(
       {
         ...failed.properties,
@@ -103,7 +106,9 @@ export const repeatableRoute: FastifyPluginAsyncTypebox = async (app) => {
   app.post('/v3/repeatable', { config, schema }, async (request, reply) => {
     const { body, headers: sent, state } = request;
     const requests = await inSlices(state.user, requestsFrom(body.requests));
-    const baton = typeof body.baton === 'string' ? continuationFrom(body.baton) : undefined;
+    const sentBaton = body.baton ?? null;
+    const start = startingStateFrom(sentBaton);
+    const baton = sentBaton === null || start !== null ? undefined : continuationFrom(sentBaton);
     const isRepeat = sent['stockade-repeat'] !== undefined;
     const attempt = new Attempt({
       key: sent['idempotency-key'],
@@ -116,7 +121,7 @@ export const repeatableRoute: FastifyPluginAsyncTypebox = async (app) => {
     });
     try {
       requireLog(request);
-      if (baton === undefined) return await run(reply, attempt, requests, null);
+      if (baton === undefined) return await run(reply, attempt, requests, start, start !== null);
       return await (isRepeat ? repeatWithBaton : continueStream)(reply, attempt, requests, baton);
     } catch (error) {
       addMark(reply);
@@ -176,12 +181,13 @@ const run = (
   attempt: Attempt,
   requests: readonly StreamRequest[],
   baton: string | null,
+  reportsState: boolean,
 ): Promise<void> => {
   const mayBeExpired = baton !== null && endingOf(requests) === 'rollback';
   const guardsReplace = (reply.request.body as Type.Static<typeof repeatableBody>).guard_replace;
   const opening = { baton, mayBeExpired, attempt, guardsReplace: guardsReplace === true };
   return serve(reply, opening, async function* (interpreter, stream) {
-    const tail = async () => batonMembers(await suspend(reply, stream));
+    const tail = () => suspend(reply, stream, reportsState);
     for await (const piece of interpreter.runPipeline(requests, tail)) {
       if (attempt.stoppedBy !== undefined) {
         // A large response has already begun with status 200. Only a broken connection can still
@@ -197,7 +203,8 @@ const run = (
 
 /**
  * A baton of this route: `r~HISTORY~TRANSACTION~BATON`. A lookup needs the first two, even if the
- * stream's state was too large for its own baton, and was lost with the leader.
+ * stream's state was too large for its own baton, and was lost with the leader. It begins with
+ * `rs~` if the stream began from a state.
  */
 interface Continuation {
   readonly history: string;
@@ -205,19 +212,48 @@ interface Continuation {
   readonly transactionId: string | undefined;
   /** See batons.ts. */
   readonly streamBaton: string;
+  readonly reportsState: boolean;
 }
 
-const suspend = async (reply: FastifyReply, stream: Stream): Promise<string | null> => {
+/** Returns the members of the response that follow its results. */
+const suspend = async (reply: FastifyReply, stream: Stream, reportsState: boolean) => {
   const baton = await stream.suspend();
+  if (baton === null) return batonMembers(null);
   const { history } = reply.server.services.backend.view;
-  return baton && `r~${history}~${stream.writerTransactionId ?? ''}~${formatBaton(baton)}`;
+  const prefix = reportsState ? 'rs' : 'r';
+  const id = stream.writerTransactionId ?? '';
+  const members = batonMembers(`${prefix}~${history}~${id}~${formatBaton(baton)}`);
+  return reportsState ? members + stateMember(baton) : members;
+};
+
+/** The pragmas and counters that the stream has outside a transaction, or will have after it. */
+const stateMember = ({ state, transaction }: Baton): string => {
+  const afterTransaction = transaction && {
+    ...transaction,
+    pragmas: transaction.pragmas.filter((name) => name !== 'defer_foreign_keys'),
+  };
+  const idle = state ?? afterTransaction;
+  return idle === undefined ? '' : `,"state":${JSON.stringify(formatBaton({ state: idle }))}`;
+};
+
+/**
+ * `s~STATE` begins a new stream with the pragmas and counters of an earlier one. The text has all
+ * of that state, so a repeat begins from the same, and the pipeline may write.
+ */
+const startingStateFrom = (baton: string | null): string | null => {
+  if (!baton?.startsWith('s~')) return null;
+  const text = baton.slice('s~'.length);
+  const { state, key } = parseBaton(text);
+  return state !== undefined && key === undefined ? text : null;
 };
 
 /** @throws CodedError `bad_request`, because nothing is known about the stream of another baton */
 const continuationFrom = (baton: string): Continuation => {
   const [prefix, history = '', id = '', streamBaton] = baton.split('~', 4);
-  if (prefix === 'r' && streamBaton !== undefined && (id === '' || isTransactionId(id)))
-    return { history, transactionId: id || undefined, streamBaton };
+  const reportsState = prefix === 'rs';
+  const hasPrefix = prefix === 'r' || reportsState;
+  if (hasPrefix && streamBaton !== undefined && (id === '' || isTransactionId(id)))
+    return { history, transactionId: id || undefined, streamBaton, reportsState };
   const hint = 'Continue a stream on the route on which it began.';
   throw new CodedError('bad_request', 'The baton is not from this route', { hint });
 };
@@ -251,7 +287,7 @@ const continueStream = async (
   baton: Continuation,
 ): Promise<void> => {
   try {
-    return await run(reply, attempt, requests, baton.streamBaton);
+    return await run(reply, attempt, requests, baton.streamBaton, baton.reportsState);
   } catch (error) {
     if (!(error instanceof ExpiredBaton) || attempt.mayBeApplied) throw error;
     // The baton is unknown or used. A proxy may have sent this request twice, so treat it as a

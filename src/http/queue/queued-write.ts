@@ -21,6 +21,8 @@ export interface QueuedWrite extends Sql {
   readonly caller: Caller;
   /** The write is atomic: it runs alone, in a transaction. */
   readonly atomic: boolean;
+  /** Its client does not wait for the outcome. */
+  readonly isAcknowledged?: boolean;
   /** Size of its body. */
   readonly bytes: number;
 }
@@ -137,6 +139,7 @@ export const callerOfBatch = (batch: readonly NumberedWrite[]): Caller => {
     issuance,
     address,
     requestId,
+    acknowledgedWrites: batch.filter(({ write }) => write.isAcknowledged).length,
     principal: () => (others.every(mayWrite) ? first.principal() : undefined),
     recordDenial: others.length === 0 ? first.recordDenial : () => undefined,
   };

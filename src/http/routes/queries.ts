@@ -15,6 +15,7 @@ const runningQuery = closedObject({
   kind: Type.Unsafe<string>(Type.Enum(forwardKinds)),
   text: Type.String(),
   statements: count(),
+  acknowledged_writes: Type.Optional(count()),
   ms: count(),
   state: Type.Enum(queryStates),
   node: Type.Optional(Type.String({ description: 'With cluster: the member that has it.' })),

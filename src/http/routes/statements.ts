@@ -228,6 +228,7 @@ export const queueStatements = async (reply: FastifyReply, parsed: Parsed): Prom
     ...statements,
     caller: callerOf(request),
     atomic: transaction && mayApplyPartially(statements),
+    isAcknowledged: !wait,
     bytes: bodyOf(request).length,
   });
   const fault = wait ? await withTimeout(written, timeoutMs, 'timeout' as const) : undefined;

@@ -7,6 +7,7 @@ import { principalOf } from '#http/plugins/auth.ts';
 import { querySchema } from '#http/query-parameters.ts';
 import type { UserEntry } from '#security/auth/auth-file-schema.ts';
 import { describeSigner, signerFrom } from '#security/auth/jwt/signer.ts';
+import { userLimits } from '#security/auth/user-limits.ts';
 
 const names = Type.Immutable(Type.Array(Type.String()));
 
@@ -31,6 +32,7 @@ const userSchema = closedObject({
   has_password: Type.Boolean(),
   tables: tableRules,
   allow_from: Type.Optional(names),
+  ...userLimits.properties,
   tokens: Type.Array(
     closedObject({
       id: Type.String(),
@@ -64,6 +66,7 @@ const describeUser = (entry: UserEntry): Type.Static<typeof userSchema> => {
     has_password: Boolean(password),
     ...(tables && { tables: { read: [], write: [], ...tables } }),
     ...(allow_from && { allow_from }),
+    ...Object.fromEntries(Object.entries(entry).filter(([key]) => key in userLimits.properties)),
     tokens: tokens.map(({ sha256: _digest, ...token }) => token),
     signers: signers
       .map(signerFrom)

@@ -34,6 +34,8 @@ export interface Caller {
   readonly charge?: Charge;
   /** Another node authenticated the user, and retries the request if that is safe. */
   readonly isForwarded?: boolean;
+  /** Of a batch of queued writes: those whose clients already have a response with status 200. */
+  readonly acknowledgedWrites?: number;
   /** Set when a step is killed, so that no further step runs. */
   killedBy?: CodedError;
 }

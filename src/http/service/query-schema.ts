@@ -20,6 +20,8 @@ export const runningQuerySchema = fields({
   /** The first statement, truncated and with literals redacted. */
   text,
   statements: count(),
+  /** The queued writes in it whose clients were told of success. */
+  acknowledged_writes: Type.Optional(count()),
   /** Elapsed time. */
   ms: amount,
 });

@@ -348,6 +348,7 @@ export class RunningRequests {
       kind: request.kind,
       text: redactSql(sql?.texts[0] ?? '', doubleQuotedStrings !== false),
       statements: sql?.statements.length ?? 0,
+      ...(caller.acknowledgedWrites ? { acknowledged_writes: caller.acknowledgedWrites } : {}),
       ms: Math.round(elapsedMs),
     };
   }

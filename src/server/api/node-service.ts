@@ -135,7 +135,10 @@ export const createNodeService = (
   releasePermit: (kind: PermitKind) => permits.release(channel, kind),
 
   /** The node's part of /status. */
-  status: () => collectStatus(node, apiServers, audit.state),
+  status: async () => ({
+    ...(await collectStatus(node, apiServers, audit.state)),
+    ...(permits.isHeld('load') && { load_running: true }),
+  }),
 
   /** The metrics of all processes. */
   metrics: () => collectMetrics(node, apiServers, audit.state, logSink.droppedLines),

@@ -15,6 +15,10 @@ export class Permits {
     return this.#permits.some(({ channel }) => !channel.closed);
   }
 
+  isHeld(kind: PermitKind): boolean {
+    return this.#permits.some((permit) => permit.kind === kind && !permit.channel.closed);
+  }
+
   /** Returns false if no permit is free. */
   acquire(channel: Channel, kind: PermitKind): boolean {
     const orphaned = this.#permits.filter((permit) => permit.channel.closed);

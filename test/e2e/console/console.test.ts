@@ -138,7 +138,7 @@ test('a query is completed, run, explained and exported', async (t) => {
   await seeFirstRow(page, 'Antônio Carlos Jobim', '9007199254740993', 'NULL', "X'00ff'");
   await assertAccessible(page);
   for (const [format, expected] of [
-    ['CSV', 'Name,big,n,b\r\nAntônio Carlos Jobim,9007199254740993,,00ff\r\n'],
+    ['CSV', '\ufeffName,big,n,b\r\nAntônio Carlos Jobim,9007199254740993,,00ff\r\n'],
     ['JSON', '[\n{"Name":"Antônio Carlos Jobim","big":9007199254740993,"n":null,"b":"00ff"}\n]\n'],
   ]) {
     const download = page.waitForEvent('download');

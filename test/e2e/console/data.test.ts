@@ -1,7 +1,6 @@
 // Browsing, deleting, exporting and restoring data in Chromium, on one node with Chinook.
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
-import { mkdtempDisposableSync, readFileSync, truncateSync, writeFileSync } from 'node:fs';
+import { mkdtempDisposableSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
@@ -24,15 +23,16 @@ import {
   type TestUser,
 } from '#test/e2e/support/token-users.ts';
 import type { Cluster } from '#test/harness/cluster.ts';
-import { stockade } from '#test/harness/command.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 import {
   applyEdit,
   assertAccessible,
   cell,
+  download,
   field,
   openTable,
   openWatched,
+  runShownCommand,
   see,
   seeFirstRow,
   viewsOf,
@@ -85,29 +85,6 @@ const openFirstRow = (page: Page) => page.getByTitle('Open this row').first().cl
 const selectAll = (page: Page) => page.getByLabel('Select all rows of this page').check();
 const countOf = async (from: string) =>
   (await cluster.query(0, `SELECT count(*) FROM ${from}`))[0]?.[0];
-
-const download = async (page: Page, buttonName: string): Promise<Buffer> => {
-  const started = page.waitForEvent('download');
-  await button(page, buttonName).click();
-  assert.match((await started).url(), /^blob:/);
-  assert.deepEqual(await page.context().cookies(), []);
-  return readFileSync(await (await started).path());
-};
-
-/** Runs the command that the page shows, as a shell splits it, and returns its output. */
-const runShownCommand = async (page: Page): Promise<string> => {
-  const command = String(await page.locator('.code').textContent()).replace(/ > \S+$/, '');
-  const words = execFileSync('sh', ['-c', `printf '%s\\n' ${command}`], { encoding: 'utf8' });
-  const { ca, admin } = cluster.file;
-  const args = words.replace('client-ca.crt', ca).replace('\nowner', '\nadmin').trim().split('\n');
-  const { code, stdout, stderr } = await stockade([
-    ...args.slice(1),
-    '--password-file',
-    admin.passwordFile,
-  ]);
-  assert.equal(code, 0, stderr);
-  return stdout;
-};
 
 test('foreign keys lead to the parent, to the children, and within one table', async (t) => {
   const page = await openAs(t, owner, 'tables/Album?eq.AlbumId=94');
@@ -259,7 +236,7 @@ test('a large table is counted on request, and gets a working command instead of
   const redefine = (select: string) =>
     cluster.execute(0, [`DROP VIEW ${view}`, `CREATE VIEW ${view} AS ${select}`]);
   await redefine('SELECT 7 AS TrackId');
-  assert.match(await runShownCommand(page), /^TrackId\s+7\s+$/);
+  assert.match(await runShownCommand(page, cluster), /^TrackId\s+7\s+$/);
 
   // It grows after it was counted.
   await page.reload();
@@ -291,7 +268,7 @@ test('a user with table rules counts, exports and deletes within them, and cause
   await button(page, 'Export').click();
   assert.equal(
     String(await download(page, 'Download')),
-    'ArtistId,Name\r\n25,Milton Nascimento & Bebeto\r\n26,Azymuth\r\n',
+    '\ufeffArtistId,Name\r\n25,Milton Nascimento & Bebeto\r\n26,Azymuth\r\n',
   );
   await selectAll(page);
   await button(page, 'Delete 2 rows…').click();

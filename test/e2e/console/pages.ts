@@ -1,9 +1,13 @@
 // Steps and checks that the browser tests of the console share.
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import type { TestContext } from 'node:test';
 import { AxeBuilder } from '@axe-core/playwright';
 import type { Browser, BrowserContextOptions, Locator, Page } from 'playwright-core';
-import { newPage, openView } from '#test/e2e/support/browser.ts';
+import { button, newPage, openView, typeSql } from '#test/e2e/support/browser.ts';
+import type { Cluster } from '#test/harness/cluster.ts';
+import { stockade } from '#test/harness/command.ts';
 import { eventually } from '#test/harness/wait.ts';
 
 /** Opens the console. The test fails if its script throws, opens a box or violates the policy. */
@@ -73,4 +77,70 @@ export const assertAccessible = async (page: Page): Promise<void> => {
       [],
     );
   }
+};
+
+/** Starts SQL on the query page, without waiting for its end. */
+export const startSql = async (page: Page, sql: string): Promise<void> => {
+  await typeSql(page, sql);
+  await page.keyboard.press('ControlOrMeta+Enter');
+};
+
+/** What the query page lists for the statements of the last script. */
+export const statementsOf = (page: Page) =>
+  page.getByRole('combobox', { name: 'Statement' }).getByRole('option').allTextContents();
+
+export const download = async (page: Page, buttonName: string): Promise<Buffer> => {
+  const started = page.waitForEvent('download');
+  await button(page, buttonName).click();
+  assert.match((await started).url(), /^blob:/);
+  assert.deepEqual(await page.context().cookies(), []);
+  return readFileSync(await (await started).path());
+};
+
+/** Holds back the requests whose URL or body matches, until `release` is called. */
+export const holdRequests = async (page: Page, pattern: RegExp) => {
+  const [arrival, release] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  await page.route('**', async (route) => {
+    if (pattern.test(`${route.request().url()} ${route.request().postData()}`)) {
+      arrival.resolve();
+      await release.promise;
+    }
+    await route.continue();
+  });
+  return { arrived: arrival.promise, release: release.resolve };
+};
+
+/** The next request with this text that succeeds loses its response, after `meanwhile`. */
+export const loseResponse = async (
+  page: Page,
+  text: string,
+  meanwhile?: () => Promise<unknown>,
+): Promise<{ readonly lost: Promise<void> }> => {
+  const loss = Promise.withResolvers<void>();
+  let isLost = false;
+  await page.route('**/v3/*', async (route) => {
+    if (isLost || !route.request().postData()?.includes(text)) return route.fallback();
+    const response = await route.fetch();
+    if (!response.ok()) return route.fulfill({ response });
+    isLost = true;
+    await meanwhile?.();
+    await route.abort();
+    loss.resolve();
+  });
+  return { lost: loss.promise };
+};
+
+/** Runs the command that the page shows, as a shell splits it, and returns its output. */
+export const runShownCommand = async (page: Page, cluster: Cluster): Promise<string> => {
+  const command = String(await page.locator('.code').textContent()).replace(/ > \S+$/, '');
+  const words = execFileSync('sh', ['-c', `printf '%s\\n' ${command}`], { encoding: 'utf8' });
+  const { ca, admin } = cluster.file;
+  const args = words.replace('client-ca.crt', ca).replace('\nowner', '\nadmin').trim().split('\n');
+  const { code, stdout, stderr } = await stockade([
+    ...args.slice(1),
+    '--password-file',
+    admin.passwordFile,
+  ]);
+  assert.equal(code, 0, stderr);
+  return stdout;
 };

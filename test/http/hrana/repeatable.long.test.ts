@@ -1,5 +1,6 @@
 // Whatever becomes of an attempt at /v3/repeatable, a repeat neither doubles nor misreports it.
 import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
@@ -445,4 +446,31 @@ test('a foreign baton is refused', async (context) => {
   const foreign = new Call([execute(insert)], { mark, baton: 'initial' });
   assert.equal((await foreign.first(atLeader)).codes, 'BAD_REQUEST no final');
   assert.equal(await count(), 0);
+});
+
+test('a stream that begins from a state has its pragmas and counters, and writes once', async (context) => {
+  const { db, atLeader, atFollower, mark, count } = await open(context);
+  await db.run('CREATE TABLE child(id REFERENCES t)');
+  let state = 'initial';
+  for (const sql of [
+    'PRAGMA foreign_keys=OFF',
+    insert,
+    'INSERT INTO child VALUES (last_insert_rowid() + 10)',
+  ]) {
+    const body = JSON.stringify({ baton: `s~${state}`, requests: [execute(sql)] });
+    const headers = { 'idempotency-key': randomUUID(), 'stockade-mark': mark };
+    const first = JSON.parse((await atFollower(body, headers)).text);
+    const repeat = JSON.parse((await atLeader(body, { ...headers, 'stockade-repeat': '1' })).text);
+    assert.equal(first.results[0].type, 'ok');
+    assert.deepEqual(repeat, first);
+    state = first.state;
+  }
+  assert.deepEqual([await count(), Number(await db.value('SELECT sum(id) FROM child'))], [1, 11]);
+
+  // A key names state that serves only once, so a repeat could not begin from it.
+  for (const baton of ['s~', `s~${randomUUID()}`, `s~initial/${randomUUID()}`]) {
+    const body = JSON.stringify({ baton, requests: [execute(insert)] });
+    const headers = { 'idempotency-key': randomUUID(), 'stockade-mark': mark };
+    assert.equal((await atLeader(body, headers)).status, 400, baton);
+  }
 });

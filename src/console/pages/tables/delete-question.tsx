@@ -1,17 +1,19 @@
 // Says what deleting some rows will do, and deletes them in one statement if the user agrees.
 import { useState } from 'preact/hooks';
-import { queryWith, runSql } from '#console/api/hrana.ts';
+import { queryWith } from '#console/api/hrana.ts';
 import { mayReadSchema } from '#console/api/session.ts';
+import { runEdit } from '#console/api/stream.ts';
 import {
   type DeleteEffect,
   followedRowsMax,
   readDeleteEffects,
 } from '#console/sql/delete-effects.ts';
 import { deleteSql, rowsConditionOf, type Table } from '#console/sql/table.ts';
-import type { Value } from '#console/sql/values.ts';
+import { abbreviateLiterals, type Value } from '#console/sql/values.ts';
 import { Code, type Message, Notice, Question, Spinner } from '#console/widgets/basics.tsx';
 import { formatCount, plural } from '#console/widgets/format.ts';
 import { messageOf, useLoad } from '#console/widgets/load.ts';
+import { leave, useWork } from '#console/widgets/work.tsx';
 
 /** The other actions refuse the delete. */
 const verbsByAction = new Map([
@@ -25,7 +27,7 @@ const describeRows = ({ rows, table }: DeleteEffect): string =>
 
 const runDelete = async (sql: string, selected: number): Promise<Message> => {
   try {
-    const { changes } = await runSql(sql);
+    const changes = await runEdit(sql);
     if (changes === selected) return { tone: 'good', text: `Deleted ${plural(changes, 'row')}.` };
     return {
       tone: 'warn',
@@ -45,6 +47,7 @@ export const DeleteQuestion = (props: {
 }) => {
   const { table, rows } = props;
   const [isBusy, setBusy] = useState(false);
+  useWork(isBusy && 'The delete goes on, and you may not see whether it succeeds.');
   const sql = deleteSql(table, rows);
   const { value, error, isLoading } = useLoad(
     async (signal) => {
@@ -71,12 +74,12 @@ export const DeleteQuestion = (props: {
       isDisabled={isLoading || (isCertain && obstacles.length > 0)}
       isBusy={isBusy}
       onConfirm={() => void confirm()}
-      onClose={props.onClose}
+      onClose={() => leave({ from: 'page', proceed: props.onClose })}
     >
       <p>
         This cannot be undone. {isCertain && effects.length === 0 && 'No other row is affected.'}
       </p>
-      <Code>{sql}</Code>
+      <Code>{abbreviateLiterals(sql)}</Code>
       {isLoading && <Spinner />}
       {changes.length > 0 && (
         <Notice tone="warn">

@@ -1,9 +1,19 @@
 // Shows, edits or inserts one row. The statement that it shows is the one that it runs.
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { runSql } from '#console/api/hrana.ts';
+import { runEdit } from '#console/api/stream.ts';
 import type { ForeignKey } from '#console/sql/foreign-keys.ts';
-import { type Column, insertSql, type Table, updateSql, usualClassOf } from '#console/sql/table.ts';
 import {
+  type Column,
+  damagedBytesOf,
+  hasDamagedText,
+  insertSql,
+  type Table,
+  updateSql,
+  usualClassOf,
+} from '#console/sql/table.ts';
+import {
+  abbreviateLiterals,
+  editedText,
   literalOf,
   type StorageClass,
   storageClasses,
@@ -11,9 +21,11 @@ import {
   textOf,
   type Value,
   valueFrom,
+  withLineFeeds,
 } from '#console/sql/values.ts';
 import { Button, Notice, Panel } from '#console/widgets/basics.tsx';
 import { messageOf } from '#console/widgets/load.ts';
+import { leave, useWork } from '#console/widgets/work.tsx';
 import { RelatedRows } from './related-rows.tsx';
 
 /** What a form holds for a column. `default` leaves it out of a new row. */
@@ -48,8 +60,10 @@ const parseDrafts = ({ table, row }: RowPanelProps, drafts: ReadonlyMap<string, 
     if (draft === undefined || draft.kind === 'default') continue;
     try {
       const value = valueFrom(draft.kind, draft.text);
-      if (row === undefined || literalOf(value) !== literalOf(row[at] ?? null))
-        changes.set(name, value);
+      if (row !== undefined && literalOf(value) === literalOf(row[at] ?? null)) continue;
+      if (row !== undefined && hasDamagedText(value) && damagedBytesOf(table, row, at))
+        problems.set(name, 'Replace each \ufffd, which stands for bytes that are not UTF-8.');
+      else changes.set(name, value);
     } catch (error) {
       problems.set(name, messageOf(error));
     }
@@ -57,11 +71,18 @@ const parseDrafts = ({ table, row }: RowPanelProps, drafts: ReadonlyMap<string, 
   return { changes, problems };
 };
 
+const rowIsGone =
+  'Nothing was changed. The row may have been changed or deleted meanwhile; open it again.';
+const rowIsSkipped =
+  'Nothing was inserted. Another row may have the same unique value, or a trigger has skipped it.';
+
 export const RowPanel = (props: RowPanelProps) => {
   const { table, row, mayEdit, onClose } = props;
   const [drafts, setDrafts] = useState<ReadonlyMap<string, Draft>>(new Map());
   const [isBusy, setBusy] = useState(false);
   const [failure, setFailure] = useState('');
+  // The edits can then never be saved, so there is nothing to lose.
+  const [isRowGone, setRowGone] = useState(false);
   const fields = useRef<HTMLDivElement>(null);
   useEffect(() => fields.current?.querySelectorAll('textarea')[props.focusedColumn]?.focus(), []);
 
@@ -72,16 +93,22 @@ export const RowPanel = (props: RowPanelProps) => {
     return changes.size > 0 ? updateSql(table, row, changes) : undefined;
   };
   const sql = statement();
+  const hasEdits = changes.size + problems.size > 0 && !isRowGone;
+  useWork(
+    isBusy
+      ? 'The row is being saved, and you will not see whether that succeeds.'
+      : hasEdits && 'Your edits of this row are not saved.',
+  );
+  const close = (): void => leave({ from: 'page', proceed: onClose });
 
   const apply = async (): Promise<void> => {
     if (sql === undefined || isBusy) return;
     setBusy(true);
+    setFailure('');
     try {
-      if ((await runSql(sql)).changes > 0) onClose();
-      else
-        setFailure(
-          'Nothing was changed. The row may have been changed or deleted meanwhile; open it again.',
-        );
+      if ((await runEdit(sql)) > 0) onClose();
+      else if (row === undefined) setFailure(rowIsSkipped);
+      else setRowGone(true);
     } catch (error) {
       setFailure(messageOf(error));
     }
@@ -91,10 +118,15 @@ export const RowPanel = (props: RowPanelProps) => {
 
   const verb = row === undefined ? 'Insert' : 'Save';
   return (
-    <Panel title={`${row === undefined ? 'New row' : 'Row'} of ${table.name}`} onClose={onClose}>
+    <Panel title={`${row === undefined ? 'New row' : 'Row'} of ${table.name}`} onClose={close}>
       <div ref={fields} class="fields">
         {row && (
-          <RelatedRows table={table} row={row} foreignKeys={props.foreignKeys} onFollow={onClose} />
+          <RelatedRows
+            table={table}
+            row={row}
+            foreignKeys={props.foreignKeys}
+            onFollow={() => isBusy || hasEdits || onClose()}
+          />
         )}
         {table.columns.map((column, at) => (
           <Field
@@ -103,7 +135,7 @@ export const RowPanel = (props: RowPanelProps) => {
             draft={drafts.get(column.name) ?? draftOf(row?.[at])}
             kinds={row === undefined ? ['default', ...storageClasses] : storageClasses}
             problem={problems.get(column.name)}
-            isReadOnly={!mayEdit || column.isGenerated}
+            isReadOnly={!mayEdit || isBusy || column.isGenerated}
             onChange={(draft) => setDrafts(new Map(drafts).set(column.name, draft))}
           />
         ))}
@@ -111,10 +143,23 @@ export const RowPanel = (props: RowPanelProps) => {
       {mayEdit && (
         <footer>
           {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it */}
-          <pre tabIndex={0}>{sql ?? <small>The statement appears here before it runs.</small>}</pre>
-          <Notice>{failure}</Notice>
+          <pre tabIndex={0}>
+            {sql ? (
+              abbreviateLiterals(sql)
+            ) : (
+              <small>The statement appears here before it runs.</small>
+            )}
+          </pre>
+          <Notice>{isRowGone ? rowIsGone : failure}</Notice>
           <div class="toolbar">
-            {row && <Button onClick={() => props.onDelete(row)}>Delete…</Button>}
+            {row && (
+              <Button
+                disabled={isBusy}
+                onClick={() => leave({ from: 'page', proceed: () => props.onDelete(row) })}
+              >
+                Delete…
+              </Button>
+            )}
             <Button
               class="last primary"
               aria-disabled={sql === undefined || isBusy}
@@ -157,8 +202,10 @@ const Field = (props: {
         spellcheck={false}
         readOnly={isReadOnly}
         placeholder={placeholders[draft.kind] ?? ''}
-        value={hasText ? draft.text : ''}
-        onInput={({ currentTarget }) => onChange({ kind: kindForText, text: currentTarget.value })}
+        value={hasText ? withLineFeeds(draft.text) : ''}
+        onInput={({ currentTarget }) =>
+          onChange({ kind: kindForText, text: editedText(draft.text, currentTarget.value) })
+        }
       />
       <select
         aria-label={`Type of ${column.name}`}

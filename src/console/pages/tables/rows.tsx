@@ -8,6 +8,7 @@ import {
   countedRowsMax,
   countRows,
   countSql,
+  hasDamagedText,
   isEditable,
   type Sort,
   selectSql,
@@ -46,11 +47,22 @@ interface TableRowsProps {
 }
 
 const readPage = async ({ table, foreignKeys, address }: TableRowsProps, signal: AbortSignal) => {
-  const select = selectSql(table, conditionsOf(table, address.filters, foreignKeys), address.sort);
+  const conditions = conditionsOf(table, address.filters, foreignKeys);
+  const selectOf = (withBytes: boolean) => selectSql(table, conditions, address.sort, withBytes);
   const offset = (address.page - 1) * pageRows;
   // One row more tells whether there is a next page.
-  const rows = await queryWith(signal)(`${select} LIMIT ${pageRows + 1} OFFSET ${offset}`);
-  return { table, select, offset, rows: rows.slice(0, pageRows), hasMore: rows.length > pageRows };
+  const read = (withBytes: boolean) =>
+    queryWith(signal)(`${selectOf(withBytes)} LIMIT ${pageRows + 1} OFFSET ${offset}`);
+  let rows = await read(false);
+  if (isEditable(table) && rows.some((row) => row.some(hasDamagedText))) rows = await read(true);
+  return {
+    table,
+    filters: address.filters,
+    select: selectOf(false),
+    offset,
+    rows: rows.slice(0, pageRows),
+    hasMore: rows.length > pageRows,
+  };
 };
 
 /** Counts the matching rows, apart from the page, so that a slow count does not delay that. */
@@ -91,8 +103,9 @@ export const TableRows = (props: TableRowsProps) => {
     setOutcome(undefined);
   }, [address]);
 
-  // After an error, the earlier rows would seem to match the new filters.
-  const shown = page.error === undefined ? page.value : undefined;
+  // While other filters load, or after an error, the earlier rows would seem to match them.
+  const isCurrent = JSON.stringify(page.value?.filters) === JSON.stringify(filters);
+  const shown = isCurrent && page.error === undefined ? page.value : undefined;
   const columns = useMemo(() => shown?.table.columns.map(({ name }) => name) ?? [], [shown]);
   const selected = shown?.rows.filter((row) => checked.includes(row)) ?? [];
   const mayEdit = isEditable(table) && may('execute') && mayAccess('write', table.name);
@@ -191,12 +204,14 @@ export const TableRows = (props: TableRowsProps) => {
           <Button
             icon="left"
             label="Previous page"
+            isRepeatable
             disabled={address.page === 1}
             onClick={() => onNavigate({ page: address.page - 1 })}
           />
           <Button
             icon="right"
             label="Next page"
+            isRepeatable
             disabled={!shown.hasMore}
             onClick={() => onNavigate({ page: address.page + 1 })}
           />

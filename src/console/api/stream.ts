@@ -1,0 +1,173 @@
+// Runs statements that may write, each of which is applied at most once.
+import type { StatementKind } from '#console/sql/script.ts';
+import {
+  columnsFrom,
+  type Outcome,
+  resultRowsMax,
+  runRead,
+  valueFromWire,
+  type WireColumns,
+  type WireError,
+  type WireValue,
+} from './hrana.ts';
+import { rollBack, sendRepeatably } from './repeatable.ts';
+import { ApiError } from './session.ts';
+
+type ExecuteResult =
+  | { readonly type: 'error'; readonly error: WireError }
+  | {
+      readonly type: 'ok';
+      readonly response: {
+        readonly result: {
+          readonly cols: WireColumns;
+          readonly rows: readonly (readonly WireValue[])[];
+          readonly affected_row_count: number;
+        };
+      };
+    };
+
+/** The response to `execute`, and then `close` or `get_autocommit`. */
+interface Results {
+  readonly results: readonly [ExecuteResult, { response?: { is_autocommit?: boolean } }];
+  readonly baton: string | null;
+  readonly state?: string;
+}
+
+/** With any other code, a statement was not applied. */
+const appliedByCode: Readonly<Record<string, string>> = {
+  RESULT_LOST: 'yes',
+  OUTCOME_UNKNOWN: 'unknown',
+  RESPONSE_TOO_LARGE: 'unknown',
+};
+
+/** @throws ApiError */
+const outcomeFrom = ({ results: [result] }: Results, mayCommit: boolean): Outcome => {
+  if (result.type === 'error') {
+    const { message, code } = result.error;
+    throw new ApiError(200, message, { code, applied: (mayCommit && appliedByCode[code]) || 'no' });
+  }
+  const { cols, rows, affected_row_count: changes } = result.response.result;
+  const values = rows.map((row) => row.map(valueFromWire));
+  return { ...columnsFrom(cols), rows: values, changes, isTruncated: false };
+};
+
+const execute = (sql: string) => ({ type: 'execute', stmt: { sql } });
+
+/** A write cannot be called back, so after a cancel it gets this long to report its outcome. */
+const graceMs = 3000;
+
+/** Like a connection to SQLite: a transaction or a pragma lasts from one statement to the next. */
+export class ClientStream {
+  readonly #cancelled: AbortSignal;
+  readonly #graceOver = new AbortController();
+  /** The pragmas and counters. See "Scripts on this route" in docs/reference/libsql.md. */
+  #state = 'initial';
+  #mark: string | null = null;
+  #transaction: { readonly baton: string; isUsed: boolean } | undefined;
+  #rollback = Promise.resolve();
+
+  /** When `cancelled` aborts, a read stops, and an open transaction is rolled back at once. */
+  constructor(cancelled: AbortSignal) {
+    this.#cancelled = cancelled;
+    cancelled.addEventListener('abort', () => {
+      setTimeout(() => this.#graceOver.abort(), graceMs);
+      void this.close();
+    });
+  }
+
+  /** False also after an error that has ended the transaction. */
+  get isInTransaction(): boolean {
+    return this.#transaction !== undefined;
+  }
+
+  /**
+   * Runs one statement. After an error, only `close` may follow.
+   *
+   * @throws Error with SQLite's or the server's message; ApiError unless the statement is a read
+   */
+  async run(sql: string, statement: StatementKind): Promise<Outcome> {
+    const transaction = this.#transaction;
+    const isRead = statement.kind === 'read';
+    if (transaction === undefined) {
+      if (isRead) return await runRead(sql, this.#cancelled, { state: this.#state });
+      const effect = statement.kind === 'write' ? 'write' : 'none';
+      return await this.#send(`s~${this.#state}`, sql, effect, this.#graceOver.signal);
+    }
+    if (statement.kind === 'commit') {
+      this.#transaction = undefined;
+      try {
+        return await this.#send(
+          transaction.baton,
+          statement.text,
+          'commit',
+          this.#graceOver.signal,
+        );
+      } catch (error) {
+        // If the COMMIT was refused before it ran, the transaction still holds the writer.
+        this.#rollback = rollBack(transaction.baton, true);
+        throw error;
+      }
+    }
+    transaction.isUsed = true;
+    const outcome = await this.#send(transaction.baton, sql, 'none', this.#cancelled);
+    if (!isRead || outcome.rows.length <= resultRowsMax) return outcome;
+    return { ...outcome, rows: outcome.rows.slice(0, resultRowsMax), isTruncated: true };
+  }
+
+  /** Rolls back an open transaction. Never rejects. */
+  close(): Promise<void> {
+    const transaction = this.#transaction;
+    this.#transaction = undefined;
+    if (transaction) this.#rollback = rollBack(transaction.baton, transaction.isUsed);
+    return this.#rollback;
+  }
+
+  async #send(
+    baton: string,
+    sql: string,
+    effect: 'none' | 'write' | 'commit',
+    signal: AbortSignal,
+  ): Promise<Outcome> {
+    const requests = [execute(sql), { type: effect === 'commit' ? 'close' : 'get_autocommit' }];
+    const { body, mark } = await sendRepeatably<Results>(
+      { baton, requests },
+      { mark: this.#mark, effect, signal },
+    );
+    const isOpen = body.results[1].response?.is_autocommit === false;
+    this.#transaction = isOpen && body.baton ? { baton: body.baton, isUsed: false } : undefined;
+    this.#state = body.state ?? this.#state;
+    this.#mark = mark;
+    return outcomeFrom(body, effect !== 'none');
+  }
+}
+
+/** An edit has no button that cancels it. */
+const editTimeoutMs = 60_000;
+
+/** The message of a failed write, which says so if it may have been applied all the same. */
+export const describeWriteFailure = (error: unknown): string => {
+  if (!(error instanceof ApiError)) return String(error);
+  if (error.applied !== 'unknown') return error.message;
+  return `It may have been applied, or may still be, so check the data before you repeat it. ${error.message}`;
+};
+
+/**
+ * Runs the statement of an edit, and returns how many rows it changed.
+ *
+ * @throws Error that says so if it may have been applied
+ */
+export const runEdit = async (sql: string): Promise<number> => {
+  try {
+    const { body } = await sendRepeatably<Results>(
+      { baton: null, requests: [execute(sql), { type: 'close' }] },
+      { mark: null, effect: 'write', signal: AbortSignal.timeout(editTimeoutMs) },
+    );
+    return outcomeFrom(body, true).changes;
+  } catch (cause) {
+    const isTooLarge = cause instanceof ApiError && cause.status === 413;
+    const message = isTooLarge
+      ? 'Nothing was changed, because the values are too large to compare in one request. Select fewer rows, or use the query page.'
+      : describeWriteFailure(cause);
+    throw new Error(message, { cause });
+  }
+};

@@ -1,0 +1,75 @@
+// The statements of a script: their text, what they do, and which writes a rollback undoes.
+import { classify } from '#db/sql/statement-class.ts';
+import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
+
+export type StatementKind =
+  /** `other` is BEGIN, ROLLBACK, or a pragma for the connection. */
+  | { readonly kind: 'read' | 'write' | 'other' }
+  /** `text` has no comments, because the server looks up only a short COMMIT after a failure. */
+  | { readonly kind: 'commit'; readonly text: string }
+  | { readonly kind: 'savepoint' | 'release' | 'rollback-to'; readonly name: string };
+
+/** Whether the end of `text` is in a comment or a string. */
+export const endsInProse = (text: string): boolean => {
+  const last = tokensOf(`${text} x`).at(-1);
+  if (last === undefined || last.start === text.length + 1) return last === undefined;
+  // An unfinished name in quotes is an illegal token.
+  return last.kind !== 'illegal' || !/["`]/.test(text.charAt(last.start));
+};
+
+/** The same statement without comments or control characters, to be pasted into a terminal. */
+export const onOneLine = (sql: string): string =>
+  tokensOf(sql)
+    .map(({ kind, start, end }, at, tokens) => {
+      const gap = at === 0 || tokens[at - 1]?.end === start ? '' : ' ';
+      const text = sql.slice(start, end);
+      if (kind !== 'string' || !/\p{Cc}/u.test(text)) return gap + text;
+      const parts = text.replaceAll(/\p{Cc}/gu, (sign) => `' || char(${sign.charCodeAt(0)}) || '`);
+      return `${gap}(${parts})`;
+    })
+    .join('');
+
+export const kindOf = (sql: string): StatementKind => {
+  const tokens = tokensOf(sql).filter(({ start }) => !sql.startsWith('/*', start));
+  const { access, verb } = classify(sql, tokens);
+  if (access === 'read') return { kind: verb === 'VACUUM' ? 'write' : 'read' };
+  if (access !== 'connection') return { kind: 'write' };
+  if (verb === 'COMMIT' || verb === 'END')
+    return {
+      kind: 'commit',
+      text: tokens.map(({ start, end }) => sql.slice(start, end)).join(' '),
+    };
+  const name = nameOf(sql, tokens.at(-1));
+  if (verb === 'SAVEPOINT') return { kind: 'savepoint', name };
+  if (verb === 'RELEASE') return { kind: 'release', name };
+  const isPartial = verb === 'ROLLBACK' && tokens.some((token) => keywordOf(sql, token) === 'TO');
+  return isPartial ? { kind: 'rollback-to', name } : { kind: 'other' };
+};
+
+/** The writes of an open transaction, by their positions in the script. */
+export class PendingWrites {
+  readonly #writes: number[] = [];
+  readonly #savepoints: { readonly name: string; readonly writeCount: number }[] = [];
+
+  /** Notes a statement that has succeeded in the transaction. Returns the writes that it undid. */
+  add(statement: StatementKind, position: number): readonly number[] {
+    if (statement.kind === 'write') this.#writes.push(position);
+    if (!('name' in statement)) return [];
+    const { kind, name } = statement;
+    if (kind === 'savepoint') {
+      this.#savepoints.push({ name, writeCount: this.#writes.length });
+      return [];
+    }
+    const at = this.#savepoints.findLastIndex((savepoint) => savepoint.name === name);
+    const { writeCount = this.#writes.length } = this.#savepoints[at] ?? {};
+    // ROLLBACK TO keeps its savepoint.
+    this.#savepoints.splice(kind === 'release' ? at : at + 1);
+    return kind === 'release' ? [] : this.#writes.splice(writeCount);
+  }
+
+  /** Ends the transaction, and returns its writes. */
+  take(): readonly number[] {
+    this.#savepoints.length = 0;
+    return this.#writes.splice(0);
+  }
+}

@@ -27,7 +27,7 @@ import {
   type RaftState,
   send,
 } from './raft-state.ts';
-import { sendHeartbeats } from './replication.ts';
+import { sendHeartbeats, tickAnnouncements } from './replication.ts';
 import { becomeCandidate, becomeFollower, becomeLeader, becomePreCandidate } from './role.ts';
 import { tickTransfer } from './transfer.ts';
 import { term as termOf } from './types.ts';
@@ -148,7 +148,7 @@ const backoffOf = ({ leaderlessTerms }: RaftState): number =>
 export const tickLeader = (state: RaftState, role: LeaderState): void => {
   state.electionElapsedTicks += 1;
   role.heartbeatElapsedTicks += 1;
-  role.announcementsLeft = Math.min(role.announcementsLeft + 1, announcementBurst);
+  tickAnnouncements(state, role);
   tickTransfer(state, role);
   if (state.electionElapsedTicks >= state.options.electionTicks) {
     state.electionElapsedTicks = 0;

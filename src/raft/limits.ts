@@ -12,8 +12,11 @@ export const messageNumberMax = 2 ** 52;
 /** Concurrent read-index rounds. Several, so that a new one need not wait for a round trip. */
 export const readRoundsInFlightMax = 8;
 
-/** Commits that a leader announces without delay. After that, it announces one per tick. */
-export const announcementBurst = 32;
+/** Commits that a leader announces without delay, so that a short script can read a follower. */
+export const announcementBurst = 8;
+
+/** After the burst, a commit gets a message of its own only once in this many ticks. */
+export const announcementTicks = 4;
 
 /** Pending reads. Far above the number of requests that a driver admits. */
 export const readsWaitingMax = 100_000;

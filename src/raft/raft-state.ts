@@ -117,9 +117,13 @@ export interface LeaderState {
   uncommittedBytes: number;
   transfer: Transfer | undefined;
   heartbeatElapsedTicks: number;
-  /** The commit index that appends carry, and how often it may advance before the next tick. */
+  /** The commit index that appends carry. */
   announcedIndex: LogIndex;
+  /** A follower that was not sent this commit index gets an append, even an empty one. */
+  dueCommitIndex: LogIndex;
+  /** How often `dueCommitIndex` may still advance at once, and the ticks since that last grew. */
   announcementsLeft: number;
+  announcementElapsedTicks: number;
 }
 
 /** The complete state of one node. */

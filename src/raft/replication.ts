@@ -16,10 +16,11 @@ import {
   recordEntriesSent,
   recordProbeSent,
 } from './follower-progress.ts';
+import { announcementBurst, announcementTicks } from './limits.ts';
 import { entryBytes } from './log-view.ts';
 import { type LeaderState, membershipOf, type RaftState, send } from './raft-state.ts';
 import { currentReadContext } from './read-index.ts';
-import { type Entry, indexAfter, type LogIndex, minIndex, type NodeId } from './types.ts';
+import { type Entry, indexAfter, type LogIndex, maxIndex, minIndex, type NodeId } from './types.ts';
 
 /** Sends pending entries to each follower, subject to flow control. */
 export const replicate = (state: RaftState, role: LeaderState): void => {
@@ -32,15 +33,30 @@ export const replicate = (state: RaftState, role: LeaderState): void => {
 };
 
 /**
- * Advances the commit index that appends carry. Under a stream of writes this happens once a tick,
- * so that followers apply many entries in one transaction and get no extra message for each commit.
- * A configuration is announced at once, because a removed member is sent nothing later.
+ * Under a stream of writes most commits get no message of their own, because each would wake every
+ * follower. A configuration is announced at once, because a removed member is sent nothing later.
  */
 const maybeAnnounceCommit = (state: RaftState, role: LeaderState): void => {
-  if (role.announcedIndex === state.commitIndex) return;
+  if (role.dueCommitIndex === state.commitIndex) return;
   if (role.announcementsLeft > 0) role.announcementsLeft -= 1;
-  else if (role.announcedIndex >= state.history.latest.index) return;
+  else if (role.dueCommitIndex >= state.history.latest.index) return;
+  announceCommit(state, role);
+};
+
+const announceCommit = (state: RaftState, role: LeaderState): void => {
   role.announcedIndex = state.commitIndex;
+  role.dueCommitIndex = state.commitIndex;
+};
+
+/**
+ * Lets the next entries carry the commit index. That happens only once a tick, so that followers
+ * apply many entries in one transaction.
+ */
+export const tickAnnouncements = (state: RaftState, role: LeaderState): void => {
+  role.announcedIndex = state.commitIndex;
+  if (role.announcementsLeft === announcementBurst) return;
+  role.announcementElapsedTicks = (role.announcementElapsedTicks + 1) % announcementTicks;
+  if (role.announcementElapsedTicks === 0) role.announcementsLeft += 1;
 };
 
 const replicateTo = (
@@ -70,7 +86,7 @@ const replicateTo = (
     if (entries.length === 0) break;
     sendAppend(state, role, node, progress, entries);
   }
-  const hasUnsentCommit = progress.commitSent < role.announcedIndex;
+  const hasUnsentCommit = progress.commitSent < role.dueCommitIndex;
   const maySendCommit = progress.state === 'replicate' && !isPaused(progress, state.options);
   if (progress.emptyAppendDue || (hasUnsentCommit && maySendCommit))
     sendAppend(state, role, node, progress, []);
@@ -167,13 +183,14 @@ const sendHeartbeat = (
   node: NodeId,
   progress: Progress,
 ): void => {
-  const { match } = progress;
+  const commitIndex = minIndex(progress.match, state.commitIndex);
+  progress.commitSent = maxIndex(progress.commitSent, commitIndex);
   send(state, {
     kind: 'heartbeat',
     from: state.self,
     to: node,
     term: state.term,
-    commitIndex: minIndex(match, state.commitIndex),
+    commitIndex,
     readContext: currentReadContext(role),
   });
 };
@@ -183,8 +200,12 @@ export const sendHeartbeats = (state: RaftState, role: LeaderState): void => {
   for (const [node, progress] of role.progress) sendHeartbeat(state, role, node, progress);
 };
 
-/** Sends a read-index round's heartbeats, to voters only (6.4). */
+/**
+ * Sends a read-index round's heartbeats, to voters only (6.4). The reader may be on any member, and
+ * waits there for the commit index, so those that the heartbeats do not tell get an append.
+ */
 export const sendReadHeartbeats = (state: RaftState, role: LeaderState): void => {
+  announceCommit(state, role);
   const { voters, votersOutgoing } = membershipOf(state);
   for (const [node, progress] of role.progress) {
     if (voters.includes(node) || votersOutgoing.includes(node)) {

@@ -78,7 +78,9 @@ export const becomeLeader = (state: RaftState): LeaderState => {
     transfer: undefined,
     heartbeatElapsedTicks: 0,
     announcedIndex: state.commitIndex,
+    dueCommitIndex: state.commitIndex,
     announcementsLeft: announcementBurst,
+    announcementElapsedTicks: 0,
   };
   state.role = role;
   return role;

@@ -1,7 +1,7 @@
 // Flow control: windows, probes, entry loads and backpressure.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { announcementBurst } from '#raft/limits.ts';
+import { announcementBurst, announcementTicks } from '#raft/limits.ts';
 import type { Message } from '#raft/message.ts';
 import { logIndex, term } from '#raft/types.ts';
 import { appliedBy, command, createClusterWithLeader } from './cluster.ts';
@@ -19,11 +19,14 @@ import {
   propose,
 } from './lone-node.ts';
 
-test('commits are announced at once, and after a burst of them with the next tick', () => {
-  const node = createLeaderOfThree();
-  const commitIndexesSent = (messages: readonly Message[]): readonly number[] =>
-    appendsTo('b', messages).map(({ commitIndex }) => commitIndex);
+const commitIndexesSent = (messages: readonly Message[]): readonly number[] =>
+  appendsTo('b', messages).map(({ commitIndex }) => commitIndex);
+
+/** A leader that has announced a burst of commits, and has one more. */
+const createLeaderAfterBurst = () => {
+  const node = createLeaderOfThree({ heartbeatTicks: 2 * announcementTicks });
   const commitOne = (): readonly number[] => {
+    node.receive(acceptedBy(c, 2, node.raft.lastIndex));
     propose(node, 'x');
     return commitIndexesSent(node.receive(acceptedBy(b, 2, node.raft.lastIndex)));
   };
@@ -31,9 +34,40 @@ test('commits are announced at once, and after a burst of them with the next tic
   for (let count = 0; count < announcementBurst; count++) commitOne();
   assert.deepEqual(commitOne(), []);
   assert.equal(node.raft.commitIndex, node.raft.lastIndex);
+  const settle = (): readonly Message[] => {
+    node.cluster.settle('a');
+    return node.sent();
+  };
+  return { node, settle };
+};
+
+test('commits are announced at once, and after a burst of them within a few ticks', () => {
+  const { node, settle } = createLeaderAfterBurst();
+  for (let tick = 1; tick <= announcementTicks; tick++) {
+    node.raft.tick();
+    const expected = tick === announcementTicks ? [node.raft.lastIndex] : [];
+    assert.deepEqual(commitIndexesSent(settle()), expected);
+  }
+});
+
+test('after a burst of commits, entries carry the commit index of the last tick', () => {
+  const { node } = createLeaderAfterBurst();
+  const { commitIndex } = node.raft;
   node.raft.tick();
-  node.cluster.settle('a');
-  assert.deepEqual(commitIndexesSent(node.sent()), [node.raft.lastIndex]);
+  assert.deepEqual(commitIndexesSent(propose(node, 'x')), [commitIndex]);
+});
+
+test('after a burst of commits, a read tells each follower the commit index once, and at once', () => {
+  const { node, settle } = createLeaderAfterBurst();
+  node.raft.readIndex(1);
+  const told = settle().filter(
+    (message) => 'commitIndex' in message && message.commitIndex === node.raft.commitIndex,
+  );
+  // The heartbeat to c is capped at what c has acknowledged.
+  assert.deepEqual(
+    told.map(({ to, kind }) => `${to} ${kind}`),
+    ['b heartbeat', 'c append'],
+  );
 });
 
 test('appends to an unresponsive follower are limited by count', () => {

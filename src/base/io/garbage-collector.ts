@@ -50,6 +50,11 @@ const tightLimits = {
 let limits = tightLimits;
 /** More at once is one message that is still in use. A full collection would only delay others. */
 const chunkBytesMax = 6 * mib;
+/**
+ * Less is ordinary requests, whose garbage V8 collects soon enough. A forced collection can discard
+ * the optimized code of a hundred functions; even a minor one, if a full one has begun.
+ */
+const chunkBytesMin = 8 * 1024;
 /** A larger heap takes too long to collect at once, and is left to V8. */
 const collectedHeapBytesMax = 56 * mib;
 let bulkBytes = 0;
@@ -65,6 +70,7 @@ export const countBulk = (bytes: number): void => {
   bulkBytes += bytes;
   if (bulkBytes < limits.bytesPerCollection) return;
   bulkBytes = 0;
+  if (bytes < chunkBytesMin) return;
   if (bytes > chunkBytesMax) liveBufferBytes = Infinity;
   collector()({ type: 'minor' });
   const { external_memory: bufferBytes, used_heap_size: heapBytes } = getHeapStatistics();

@@ -139,3 +139,18 @@ test('large entries cause far fewer full collections if the budget has room for 
   const [tight, relaxed] = [fullCollectionsWith(512), fullCollectionsWith(1024)];
   assert.ok(tight > 12 && relaxed < tight / 3, `${tight} and ${relaxed}`);
 });
+
+test('small messages force no collection, and chunks of as many bytes do', () => {
+  const forcedCollectionsWith = (messageBytes: number): number => {
+    const script = `
+      import { countBulk } from '${import.meta.resolve('#base/io/garbage-collector.ts')}';
+      const kept = [];
+      for (let bytes = 0; bytes < 24 * 2 ** 20; bytes += ${messageBytes}) {
+        kept.push(Buffer.alloc(${messageBytes}));
+        countBulk(${messageBytes});
+      }`;
+    return outputOf(script, '--trace-gc').match(/testing/g)?.length ?? 0;
+  };
+  assert.equal(forcedCollectionsWith(4096), 0);
+  assert.ok(forcedCollectionsWith(16_384) >= 12);
+});

@@ -6,7 +6,8 @@ import { invariant } from '#base/invariant.ts';
 import { andThen, callBack } from '#base/io/awaitable.ts';
 import { registerWebSockets } from './connections/bounded-socket.ts';
 import { RequestQueue } from './connections/request-queue.ts';
-import { repeatableRoute } from './hrana/repeatable.ts';
+import { callSocketPath, callSubprotocol } from './hrana/call-messages.ts';
+import { repeatableRoutes } from './hrana/repeatable-routes.ts';
 import { hranaRoutes } from './hrana/routes.ts';
 import { hranaSubprotocols } from './hrana/socket-session.ts';
 import { registerOpenApi } from './openapi/document.ts';
@@ -42,7 +43,9 @@ export interface AppOptions extends AuthOptions {
 /** Attaches the application to the server of `services.listener`. */
 export const startApp = async (services: Services, options: AppOptions): Promise<void> => {
   const app = createFastify(services, options.requestIdPrefix);
-  await registerWebSockets(app, services.bodies.bytesMax, hranaSubprotocols);
+  await registerWebSockets(app, services.bodies.bytesMax, (url) =>
+    url.startsWith(callSocketPath) ? [callSubprotocol] : hranaSubprotocols,
+  );
   app.decorate('services', services);
   await registerChecks(app, options);
   registerBodyParser(app);
@@ -63,9 +66,10 @@ const registerChecks = async (app: FastifyInstance, options: AppOptions): Promis
     authenticator.check(request, token === undefined ? undefined : `Bearer ${token}`),
   );
   const checkRequest = (request: FastifyRequest) =>
-    // A browser adds its cached password to the handshake of any page's WebSocket.
     andThen(
-      request.ws ? undefined : authenticator.check(request, request.headers.authorization),
+      request.state.config.logsInLater === true
+        ? undefined
+        : authenticator.check(request, authorizationOf(request)),
       () => {
         checkCrossSite(request);
         if (app.services.awaitsCluster) restrictToMonitoring(request);
@@ -87,6 +91,10 @@ const registerChecks = async (app: FastifyInstance, options: AppOptions): Promis
   });
 };
 
+/** A browser adds its cached password to the handshake of any page's WebSocket. */
+const authorizationOf = ({ ws, headers }: FastifyRequest): string | undefined =>
+  ws && headers.origin !== undefined ? undefined : headers.authorization;
+
 /** Also lists them in `app.routeList`. A route that declares no permissions fails the start. */
 export const registerRoutes = (app: FastifyInstance): void => {
   const routes: RouteOptions[] = [];
@@ -101,7 +109,7 @@ export const registerRoutes = (app: FastifyInstance): void => {
   app.register(dbRoutes);
   app.register(transactionRoutes);
   app.register(hranaRoutes);
-  app.register(repeatableRoute);
+  app.register(repeatableRoutes);
   app.register(backupRoutes);
   app.register(changesRoutes);
   app.register(loadRoutes);

@@ -90,6 +90,8 @@ export const socketLoginFramesMax = 32;
 export const socketPingMs = 30_000;
 /** With more in unanswered requests, a WebSocket is read only for its open transaction. */
 export const socketPendingBytesMax = 2 * 1024 * 1024;
+/** A call of this size is refused by itself if there is no memory. A larger one ends its socket. */
+export const socketRefusableBytesMax = 80 * 1024;
 /** What a waiting request, or a stream of a WebSocket, costs besides its text. */
 export const requestOverheadBytes = 1024;
 /** A smaller piece of a message still costs about this much memory. */

@@ -24,7 +24,7 @@ const commitIndexesSent = (messages: readonly Message[]): readonly number[] =>
 
 /** A leader that has announced a burst of commits, and has one more. */
 const createLeaderAfterBurst = () => {
-  const node = createLeaderOfThree({ heartbeatTicks: 2 * announcementTicks });
+  const node = createLeaderOfThree({ heartbeatTicks: 2 * announcementTicks, electionTicks: 20 });
   const commitOne = (): readonly number[] => {
     node.receive(acceptedBy(c, 2, node.raft.lastIndex));
     propose(node, 'x');

@@ -2,6 +2,7 @@
 // its messages take to arrive, and on the time that the client takes to read. It knows nothing of
 // the protocol inside.
 
+import type { IncomingMessage } from 'node:http';
 import websocket, { type WebSocket } from '@fastify/websocket';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { requestTimeoutMs } from '#base/limits.ts';
@@ -17,6 +18,7 @@ import {
   socketLoginMs,
   socketPendingBytesMax,
   socketPingMs,
+  socketRefusableBytesMax,
 } from '#http/limits.ts';
 import { Charge, noMemoryError } from '#http/memory-account.ts';
 import { readingTimeMs, recordCompletion } from '#http/plugins/responses.ts';
@@ -45,19 +47,19 @@ const standalone = (message: Buffer): Buffer =>
     ? Buffer.from(new Uint8Array(message).buffer)
     : message;
 
-/** Lets routes declare a `wsHandler`. The first of `subprotocols` that is offered is chosen. */
+/** Lets routes declare a `wsHandler`. The first offered of the subprotocols of a path is chosen. */
 export const registerWebSockets = async (
   app: FastifyInstance,
   bytesMax: number,
-  subprotocols: readonly string[],
+  subprotocolsAt: (url: string) => readonly string[],
 ): Promise<void> => {
   // The types of ws lack some of its options.
   const options = {
     maxPayload: bytesMax,
     maxBufferedChunks: Math.ceil(Math.max(bytesMax, pipelinedBytesMax) / socketChunkBytesMin),
     closeTimeout: socketCloseMs,
-    handleProtocols: (offered: Set<string>) =>
-      subprotocols.find((name) => offered.has(name)) ?? false,
+    handleProtocols: (offered: Set<string>, { url = '' }: IncomingMessage) =>
+      subprotocolsAt(url).find((name) => offered.has(name)) ?? false,
   };
   // After an invalid frame ws closes the socket itself, with a code that says why.
   await app.register(websocket, { options, errorHandler: () => undefined });
@@ -66,10 +68,13 @@ export const registerWebSockets = async (
 export interface SocketHandlers {
   /** The message's charge ends when this settles. */
   readonly onMessage: (message: Buffer, charge: Charge) => Promise<void>;
+  /** Refuses a small message for which its user has no memory. Without it, the socket closes. */
+  readonly onNoMemory?: (message: Buffer) => Promise<void>;
   /** Whether the pending messages may be waiting for one that has yet to be read. */
   readonly needsInput: () => boolean;
   /** Called every `connectionCheckMs`. */
   readonly onCheck: () => void;
+  /** Called once, as soon as either side begins to close. The other may take seconds to agree. */
   readonly onClose: () => void;
 }
 
@@ -91,8 +96,18 @@ export class BoundedSocket {
   #pendingBytes = 0;
   /** Settles when the messages so far have been sent. Their fragments must not interleave. */
   #sent: Promise<unknown> = Promise.resolve();
-  /** When the client must have read what is being sent. */
-  #readDeadlineMs = Infinity;
+  /** The messages that have a turn at sending, or wait for one. */
+  #senderCount = 0;
+  /** Of the fragments that the kernel has yet to take. */
+  #unsentLength = 0;
+  /** Resolves when the kernel has all fragments so far, or the socket is closed. */
+  #flushed: Promise<void> = Promise.resolve();
+  /** When the kernel last took a fragment, or had taken all. */
+  #progressMs = 0;
+  #isCorked = false;
+  /** A message without memory is being refused. Nothing is read meanwhile, so there is only one. */
+  #isOverdrawn = false;
+  #isClosing = false;
 
   constructor(socket: WebSocket, request: FastifyRequest, handlers: SocketHandlers) {
     this.#socket = socket;
@@ -105,6 +120,7 @@ export class BoundedSocket {
       budgets: request.server.services.listener.budgets,
       owner: request.state,
       onPart: (bytes, frame) => this.#onPart(bytes, frame),
+      onEnd: () => this.#beginClosing(),
       onError: (error) => this.fail(error),
     });
     socket.on('error', () => this.#feed.end());
@@ -120,7 +136,7 @@ export class BoundedSocket {
       clearInterval(checks);
       clearInterval(pings);
       this.#arriving.end();
-      handlers.onClose();
+      this.#beginClosing();
     });
   }
 
@@ -134,10 +150,45 @@ export class BoundedSocket {
   }
 
   /**
-   * Sends the pieces as one message, as fast as the client reads. A long message keeps the others
-   * waiting, so it takes its turn only once its first fragment is ready.
+   * Sends a text, or its pieces, as one message. Resolves when the kernel has it, or the socket is
+   * closed, so that a caller keeps its charge for as long as the client does not read.
    */
-  async send(
+  send(
+    message: string | AsyncIterable<string>,
+    onFragmentSent?: (length: number) => void,
+  ): Promise<void> {
+    if (typeof message !== 'string') return this.#sendInTurn(message, onFragmentSent);
+    if (this.#senderCount > 0 || !this.#hasRoomFor(message)) return this.#sendInTurn([message]);
+    this.#writeFragment(message, true);
+    return this.#flushed;
+  }
+
+  /** Call it when `needsInput` may have become true, other than at the end of a message. */
+  maybeResume(): void {
+    if (this.#feed.isPaused) this.#account();
+  }
+
+  /** `reason` is cut to fit the frame. */
+  close(code: number, reason: string): void {
+    this.#socket.close(code, reason.replace(/[^ -~]/g, '?').slice(0, closeReasonCharactersMax));
+    this.#beginClosing();
+  }
+
+  /** Logs an unexpected error, and closes the socket. */
+  fail(error: unknown): void {
+    const { id, server } = this.#request;
+    server.services.onFault(id, error);
+    this.close(closeCodes.internalError, `Internal error; the node's log has it under ${id}`);
+  }
+
+  #beginClosing(): void {
+    if (this.#isClosing) return;
+    this.#isClosing = true;
+    this.#handlers.onClose();
+  }
+
+  /** A long message keeps the others waiting, so it takes its turn once a fragment is ready. */
+  async #sendInTurn(
     pieces: AsyncIterable<string> | Iterable<string>,
     onFragmentSent?: (length: number) => void,
   ): Promise<void> {
@@ -149,6 +200,7 @@ export class BoundedSocket {
         if (text.length < responseSliceBytes) continue;
         endTurn ??= await this.#takeTurn();
         await this.#write(text, false);
+        await this.#flushed;
         onFragmentSent?.(text.length);
         text = '';
         if (!this.isOpen) return;
@@ -161,50 +213,63 @@ export class BoundedSocket {
     } finally {
       endTurn?.();
     }
-  }
-
-  /** Call it when `needsInput` may have become true, other than at the end of a message. */
-  maybeResume(): void {
-    if (this.#feed.isPaused) this.#account();
-  }
-
-  /** `reason` is cut to fit the frame. */
-  close(code: number, reason: string): void {
-    this.#socket.close(code, reason.replace(/[^ -~]/g, '?').slice(0, closeReasonCharactersMax));
-  }
-
-  /** Logs an unexpected error, and closes the socket. */
-  fail(error: unknown): void {
-    const { id, server } = this.#request;
-    server.services.onFault(id, error);
-    this.close(closeCodes.internalError, `Internal error; the node's log has it under ${id}`);
+    await this.#flushed;
   }
 
   async #takeTurn(): Promise<() => void> {
     const previous = this.#sent;
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#sent = promise;
+    this.#senderCount += 1;
     await previous;
-    return resolve;
+    return () => {
+      this.#senderCount -= 1;
+      resolve();
+    };
   }
 
-  /** Resolves when the kernel has the text, or the socket is closed. */
+  /** What is unsent is encrypted at once, and has one deadline, so there must be little of it. */
+  #hasRoomFor(text: string): boolean {
+    return this.#unsentLength + text.length <= responseSliceBytes;
+  }
+
   async #write(text: string, fin: boolean): Promise<void> {
-    this.#readDeadlineMs = this.#request.server.services.nowMs() + readingTimeMs(text.length);
+    if (!this.#hasRoomFor(text)) await this.#flushed;
     let rest = text.length > responseSliceBytes ? Buffer.from(text) : text;
     // Encrypting a long row at once would block the event loop.
     while (typeof rest !== 'string' && rest.length > 2 * responseSliceBytes && this.isOpen) {
-      await this.#writeFragment(rest.subarray(0, responseSliceBytes), false);
+      this.#writeFragment(rest.subarray(0, responseSliceBytes), false);
+      await this.#flushed;
       await nextSlice(this.#request.state.user);
       rest = rest.subarray(responseSliceBytes);
     }
-    await this.#writeFragment(rest, fin);
-    this.#readDeadlineMs = Infinity;
+    this.#writeFragment(rest, fin);
   }
 
-  #writeFragment(data: string | Buffer, fin: boolean): Promise<void> {
-    return new Promise((resolve) => {
-      this.#socket.send(data, { fin, binary: false }, () => resolve());
+  #writeFragment(data: string | Buffer, fin: boolean): void {
+    const { nowMs } = this.#request.server.services;
+    const { length } = data;
+    if (this.#unsentLength === 0) this.#progressMs = nowMs();
+    this.#unsentLength += length;
+    if (this.#pendingCount > 1) this.#corkForTurn();
+    this.#flushed = new Promise((resolve) => {
+      this.#socket.send(data, { fin, binary: false }, () => {
+        this.#unsentLength -= length;
+        this.#progressMs = nowMs();
+        resolve();
+      });
+    });
+  }
+
+  /** The replies of one turn share a TLS record and a system call. */
+  #corkForTurn(): void {
+    if (this.#isCorked) return;
+    const { socket } = this.#request;
+    this.#isCorked = true;
+    socket.cork();
+    setImmediate(() => {
+      this.#isCorked = false;
+      socket.uncork();
     });
   }
 
@@ -233,8 +298,9 @@ export class BoundedSocket {
     this.#account();
     const charge = new Charge(this.#request.server.services.memory, this.#request.state);
     try {
-      if (this.#admits(charge, bytes) && this.isOpen)
-        await this.#handlers.onMessage(message, charge);
+      if (!this.isOpen) return;
+      if (this.#isRefusable(charge, bytes)) await this.#refuse(message);
+      else if (this.#admits(charge, bytes)) await this.#handlers.onMessage(message, charge);
     } catch (error) {
       this.fail(error);
     } finally {
@@ -243,6 +309,19 @@ export class BoundedSocket {
       this.#pendingBytes -= bytes;
       this.#account();
     }
+  }
+
+  /** Whether input has no memory, but is so small that the socket need not close for it. */
+  #isRefusable(charge: Charge, bytes: number): boolean {
+    if (this.#handlers.onNoMemory === undefined || bytes > socketRefusableBytesMax) return false;
+    return !charge.fits(bytes);
+  }
+
+  async #refuse(message: Buffer): Promise<void> {
+    this.#isOverdrawn = true;
+    this.#feed.pause();
+    await this.#handlers.onNoMemory?.(message);
+    this.#isOverdrawn = false;
   }
 
   /** Charges input to the user. If it is too much, closes the socket and returns false. */
@@ -261,14 +340,16 @@ export class BoundedSocket {
 
   /** Stops reading while the socket holds much. */
   #account(): void {
-    const fits = this.#admits(this.#arriving, this.#arrivingBytes);
+    const fits =
+      this.#isRefusable(this.#arriving, this.#arrivingBytes) ||
+      this.#admits(this.#arriving, this.#arrivingBytes);
     // One large request must not keep out the next, which may be what it waits for.
     const isFull = this.#isAuthenticated
       ? this.#pendingCount > 1 &&
         this.#pendingBytes > socketPendingBytesMax &&
         !this.#handlers.needsInput()
       : this.#pendingCount > 0;
-    if (isFull || !fits) this.#feed.pause();
+    if (isFull || !fits || this.#isOverdrawn) this.#feed.pause();
     else if (this.#feed.isPaused) this.#resume();
   }
 
@@ -283,7 +364,8 @@ export class BoundedSocket {
     const now = server.services.nowMs();
     const arrivalMsMax = requestTimeoutMs + (this.#arrivingBytes * 1000) / bodyBytesPerSecondMin;
     const isArriving = this.#arrivingBytes > 0 && !this.#feed.isPaused;
-    if (now > this.#readDeadlineMs) this.#socket.terminate();
+    const readDeadlineMs = this.#progressMs + readingTimeMs(this.#unsentLength);
+    if (this.#unsentLength > 0 && now > readDeadlineMs) this.#socket.terminate();
     else if (!this.#isAuthenticated && now - state.startedMs > socketLoginMs)
       this.close(closeCodes.policyViolation, 'The client did not log in');
     else if (isArriving && now - this.#arrivingSinceMs > arrivalMsMax)

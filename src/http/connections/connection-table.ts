@@ -30,6 +30,8 @@ export interface Connection {
   latestLogin?: Login;
   /** Its certificate was refused, so no further request can succeed. */
   isRefused?: true;
+  /** Set by a protocol that answers its open calls, and then closes the connection itself. */
+  onRevoked?: () => void;
 }
 
 export interface ConnectionLimits {
@@ -130,7 +132,10 @@ export class ConnectionTable {
     const revoked = this.#all().filter(
       ({ latestLogin }) => latestLogin !== undefined && isLoginRevoked(latestLogin, reload),
     );
-    for (const { socket } of revoked) socket.destroy();
+    for (const { socket, onRevoked } of revoked) {
+      if (onRevoked === undefined) socket.destroy();
+      else onRevoked();
+    }
     return revoked.length;
   }
 

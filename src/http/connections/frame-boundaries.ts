@@ -37,6 +37,11 @@ export class FrameBoundaries {
     return (this.#header.readUInt8(0) & opcodeBits) === closeOpcode;
   }
 
+  /** Whether `input`, which comes next, begins a control frame. */
+  isControlNext(input: Buffer): boolean {
+    return this.isComplete && (input.readUInt8(0) & controlBit) !== 0;
+  }
+
   /** Consumes `input` up to the end of one frame, and returns the number of bytes consumed. */
   advance(input: Buffer): number {
     if (this.isComplete) {

@@ -6,15 +6,32 @@
 import type { Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { socketChunkBytesMin } from '#http/limits.ts';
-import { nextSlice } from '#http/time-slices.ts';
+import { nextSlice, sliceMs } from '#http/time-slices.ts';
 import { holdInput, releaseInput } from '#security/tls/socket-input.ts';
 import { FrameBoundaries } from './frame-boundaries.ts';
 import { type InputBudgets, inputCostUs } from './input-budget.ts';
 
 /** While more than this waits, the connection is not read. */
 const waitingBytesMax = 16 * 1024;
-/** A socket gets one message or control frame in each turn, or this many fragments. */
-const fragmentsPerTurn = 64;
+/** Messages that are served in one turn share their calls to other processes, and one write. */
+const framesPerTurn = 64;
+/** Much of a message's work comes after its frame is parsed, where the clock does not show it. */
+const bytesPerTurn = 16 * 1024;
+
+/** When this turn of the event loop first fed a socket. The process has one loop. */
+let turnStartMs: number | undefined;
+
+const endTurn = (): void => {
+  turnStartMs = undefined;
+};
+
+const currentTurn = (): number => {
+  if (turnStartMs === undefined) {
+    turnStartMs = performance.now();
+    setImmediate(endTurn);
+  }
+  return turnStartMs;
+};
 
 export interface FrameFeedOptions {
   /** ws must be listening to it already, and must not have had any input. */
@@ -23,6 +40,8 @@ export interface FrameFeedOptions {
   readonly owner: { readonly user: string };
   /** Called before ws gets a frame, or the part of one that has arrived. */
   readonly onPart: (bytes: number, frame: FrameBoundaries) => void;
+  /** Called once, when no further message can come. */
+  readonly onEnd: () => void;
   readonly onError: (error: unknown) => void;
 }
 
@@ -34,6 +53,8 @@ export class FrameFeed {
   #waitingBytes = 0;
   #state: 'flowing' | 'paused' | 'ended' = 'flowing';
   #isFeeding = false;
+  /** What the socket has had in the turn that began at `startMs`. */
+  #turn = { startMs: -1, frames: 0, bytes: 0, hasFinalFrame: false };
 
   constructor(options: FrameFeedOptions) {
     const { socket } = options;
@@ -64,9 +85,11 @@ export class FrameFeed {
 
   /** Discards all further input. It is still read, to notice when the client closes. */
   end(): void {
+    if (this.#state === 'ended') return;
     this.#state = 'ended';
     this.#waiting = [];
     releaseInput(this.#options.socket, this);
+    this.#options.onEnd();
   }
 
   #receive(chunk: Buffer): void {
@@ -100,28 +123,49 @@ export class FrameFeed {
     this.#isFeeding = false;
   }
 
-  /** Returns whether the socket has used up its turn. */
+  /** Returns whether input has to wait for the next turn. */
   #feedOneTurn(): boolean {
     const { socket, budgets, onPart } = this.#options;
     const frame = this.#frame;
-    for (let fragments = 0; fragments < fragmentsPerTurn; ) {
-      const part = this.#state === 'flowing' ? this.#takePart() : undefined;
-      if (part === undefined) return false;
+    for (
+      let chunk = this.#waiting[0];
+      chunk && this.#state === 'flowing';
+      chunk = this.#waiting[0]
+    ) {
+      const startMs = currentTurn();
+      if (this.#turn.startMs !== startMs)
+        this.#turn = { startMs, frames: 0, bytes: 0, hasFinalFrame: false };
+      if (this.#isTurnOver(chunk)) return true;
+      const part = this.#takePart(chunk);
+      this.#turn.bytes += part.length;
       onPart(part.length, frame);
       this.#parse(part);
       if (!frame.isComplete) continue;
       budgets.spend(socket, inputCostUs.frame);
       if (frame.isClose) this.end();
-      if (frame.isFinal) break;
-      fragments += 1;
+      this.#turn.frames += 1;
+      this.#turn.hasFinalFrame ||= frame.isFinal;
     }
-    return true;
+    return false;
+  }
+
+  /**
+   * Every socket gets one message in each turn. Further ones need a login, the user's budget, and
+   * time in the one slice that all sockets share.
+   */
+  #isTurnOver(next: Buffer): boolean {
+    const { socket, budgets, owner } = this.#options;
+    const { startMs, frames, bytes, hasFinalFrame } = this.#turn;
+    if (frames >= framesPerTurn) return true;
+    if (!hasFinalFrame) return false;
+    // A control frame has a turn to itself, so that the messages before a close frame are served.
+    if (this.#frame.isControl || this.#frame.isControlNext(next)) return true;
+    if (owner.user === '' || bytes >= bytesPerTurn || budgets.isUsedUp(socket)) return true;
+    return performance.now() - startMs >= sliceMs;
   }
 
   /** Removes the next bytes that wait, at most up to the end of their frame. */
-  #takePart(): Buffer | undefined {
-    const [chunk] = this.#waiting;
-    if (chunk === undefined) return undefined;
+  #takePart(chunk: Buffer): Buffer {
     const length = this.#frame.advance(chunk);
     if (length === chunk.length) this.#waiting.shift();
     else this.#waiting[0] = chunk.subarray(length);

@@ -246,7 +246,7 @@ export class Listener {
 
 /** Any other Upgrade header is ignored, as by nginx. Java's client always sends `h2c`. */
 const opensWebSocket = ({ method, url = '', headers }: IncomingMessage): boolean =>
-  method === 'GET' && /^\/(?:\?|$)/.test(url) && headers.upgrade?.toLowerCase() === 'websocket';
+  method === 'GET' && /^\/(?:v3\/socket)?(?:\?|$)/.test(url) && headers.upgrade?.toLowerCase() === 'websocket';
 
 const createHttpsServer = (
   { tls, responseWaitMs }: ListenerOptions,

@@ -7,7 +7,7 @@ import { invariant } from '#base/invariant.ts';
 import { type Awaitable, andThen } from '#base/io/awaitable.ts';
 import type { RefusedIdentity } from '#http/client-certificates.ts';
 import { type ErrorResponse, errorResponse } from '#http/error-response.ts';
-import { type Caller, checkAccess } from '#http/service/caller.ts';
+import { type Caller, type ClientConnection, checkAccess } from '#http/service/caller.ts';
 import type { AuditEvent } from '#security/audit/audit-event.ts';
 import type { Auth } from '#security/auth/auth.ts';
 import { parseBearerToken } from '#security/auth/credentials.ts';
@@ -52,13 +52,14 @@ export const principalOf = ({ state }: FastifyRequest): Principal => {
   return state.login.principal;
 };
 
-/** Who sent a request, for the data service. Each message of a WebSocket has its own `id`. */
+/** Who sent a request, for the data service. A message of a WebSocket has its own other values. */
 export const callerOf = (
   request: FastifyRequest,
   id = request.id,
   charge = request.state.charge,
+  connection: ClientConnection = request.socket,
 ): Caller => {
-  const { state, server, socket } = request;
+  const { state, server } = request;
   const { login } = state;
   invariant(login !== undefined, 'handlers must run after authentication');
   // All statements of a pipeline may fail for one reason.
@@ -70,7 +71,7 @@ export const callerOf = (
     issuance: login.issuance,
     address: state.connection.address,
     requestId: id,
-    connection: socket,
+    connection,
     charge,
     principal: () => currentPrincipal(request, login),
     recordDenial: ({ code, message }) => {

@@ -55,6 +55,8 @@ declare module 'fastify' {
     readonly errors?: readonly ErrorCode[];
     /** The route belongs to libSQL's protocol, which has its own error format. */
     readonly hrana?: boolean;
+    /** The handshake of the WebSocket is not authenticated: it calls `authenticateSocket`. */
+    readonly logsInLater?: boolean;
     /** Replaces this configuration if the request opens a WebSocket. */
     readonly webSocket?: FastifyContextConfig;
   }

@@ -3,7 +3,7 @@
 import { randomUUID } from 'node:crypto';
 import { STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
-import type { FastifyInstance, FastifyReply } from 'fastify';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { headerBytesMax, headersMax } from '#base/limits.ts';
 import {
   type ErrorResponse,
@@ -31,15 +31,26 @@ export const registerErrorHandler = (app: FastifyInstance): void => {
   });
 };
 
-/** Logs an unexpected error, sets the status and headers, and returns what the body should say. */
-export const prepareError = (reply: FastifyReply, error: unknown): ErrorResponse => {
-  const { id, state } = reply.request;
+/** Logs an unexpected error under `id`, and returns what the client is told. */
+export const reportError = (
+  { server, state }: FastifyRequest,
+  id: string,
+  error: unknown,
+): ErrorResponse => {
   const response = responseFor(error);
   // The data service has logged the errors whose outcome it reports.
   const unexpected =
     response.code === 'internal' && response.applied === undefined && !(error instanceof HttpError);
-  if (unexpected) reply.server.services.onFault(id, error);
-  state.errorCode = response.code;
+  if (unexpected) server.services.onFault(id, error);
+  if (state.config.mutates !== true) return { ...response, applied: undefined };
+  return { ...response, applied: response.applied ?? (unexpected ? 'unknown' : 'no') };
+};
+
+/** Like `reportError`, and sets the status and headers. */
+export const prepareError = (reply: FastifyReply, error: unknown): ErrorResponse => {
+  const { request } = reply;
+  const response = reportError(request, request.id, error);
+  request.state.errorCode = response.code;
   reply.code(response.status);
   if (response.status === 401) {
     // The scheme Basic would open the browser's own login box over the console.
@@ -49,8 +60,7 @@ export const prepareError = (reply: FastifyReply, error: unknown): ErrorResponse
   if (response.retryAfterSeconds !== undefined) {
     reply.header('retry-after', response.retryAfterSeconds);
   }
-  if (state.config.mutates !== true) return { ...response, applied: undefined };
-  return { ...response, applied: response.applied ?? (unexpected ? 'unknown' : 'no') };
+  return response;
 };
 
 const responseFor = (error: unknown): ErrorResponse => {

@@ -1,0 +1,146 @@
+// The two ways to send a repeatable pipeline (repeatable.ts): a request, and a call on a WebSocket.
+//
+// They are routes of their own, because a server that ignored the key would write twice.
+
+import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import * as Type from 'typebox';
+import { CodedError } from '#base/errors.ts';
+import { andThen } from '#base/io/awaitable.ts';
+import { closedObject } from '#base/json/shapes.ts';
+import { empty } from '#http/openapi/schemas.ts';
+import { prepareError } from '#http/plugins/errors.ts';
+import { inSlices } from '#http/time-slices.ts';
+import { callSocketPath, callSubprotocol } from './call-messages.ts';
+import { CallSocket, stoppingError } from './call-socket.ts';
+import {
+  currentMark,
+  keySchema,
+  markSchema,
+  pipelineFrom,
+  type RepeatableExchange,
+  refusalOf,
+  repeatableBody,
+  serveRepeatable,
+} from './repeatable.ts';
+import { config, failed, HttpExchange, pipelineResults, sendJson } from './serve.ts';
+
+const wholeNumber = (description: string) =>
+  Type.Optional(Type.String({ description, title: 'a whole number', pattern: '^[0-9]{1,16}$' }));
+
+const headers = Type.Object({
+  'idempotency-key': keySchema,
+  'stockade-mark': Type.Optional(markSchema),
+  'stockade-repeat': Type.Optional(
+    Type.Enum(['1'], { description: 'An earlier attempt may have run.' }),
+  ),
+  'stockade-attempt': wholeNumber('Counts the attempts with this key, from 1.'),
+  'stockade-timeout-ms': wholeNumber("The time until the client's deadline."),
+});
+
+const refused = closedObject(
+  {
+    ...failed.properties,
+    applied: Type.Enum(['no', 'unknown'], { description: 'Concerns only this attempt.' }),
+    retry: Type.Boolean({ description: 'Whether another attempt may succeed.' }),
+  },
+  { description: 'The request failed as a whole. docs/reference/libsql.md has the codes.' },
+);
+
+const schema = {
+  summary: 'Runs the requests of a libSQL client so that they can be repeated.',
+  headers,
+  body: repeatableBody,
+  response: {
+    200: closedObject(
+      { ...pipelineResults.properties, state: Type.Optional(Type.String()) },
+      { description: "One result for each request, as in Hrana's specification." },
+    ),
+    default: refused,
+  },
+};
+
+const socketSchema = {
+  summary: 'Opens a WebSocket for the requests of /v3/repeatable.',
+  response: { 101: empty(`It has the subprotocol ${callSubprotocol}.`), default: refused },
+};
+
+/** Their errors are `{ message, code, error, applied, retry }`. */
+export const repeatableRoutes: FastifyPluginAsyncTypebox = async (app) => {
+  app.setErrorHandler(async (error, _request, reply) =>
+    new RepeatableRequest(reply).fail(error, false),
+  );
+
+  app.post('/v3/repeatable', { config, schema }, async (request, reply) => {
+    const { body, headers: sent, state } = request;
+    const fields = {
+      key: sent['idempotency-key'],
+      mark: sent['stockade-mark'],
+      isRepeat: sent['stockade-repeat'] !== undefined,
+      number: numberFrom(sent['stockade-attempt']),
+      timeoutMs: numberFrom(sent['stockade-timeout-ms']),
+    };
+    await andThen(inSlices(state.user, pipelineFrom(body)), (pipeline) =>
+      serveRepeatable(new RepeatableRequest(reply), fields, pipeline),
+    );
+    return reply;
+  });
+
+  app.route({
+    method: 'GET',
+    url: callSocketPath,
+    config,
+    schema: socketSchema,
+    preHandler: async (request) => checkHandshake(request),
+    handler: () => Promise.reject(wrongHandshake()),
+    wsHandler: (socket, request) => void new CallSocket(socket, request),
+  });
+};
+
+const numberFrom = (header: string | undefined): number | undefined =>
+  header === undefined ? undefined : Number(header);
+
+const wrongHandshake = (): CodedError =>
+  new CodedError(
+    'bad_request',
+    `This path takes only a WebSocket with the subprotocol ${callSubprotocol}`,
+  );
+
+/** @throws CodedError `bad_request`, `shutting_down` */
+const checkHandshake = ({ headers: sent, server, state }: FastifyRequest): void => {
+  const offered = sent['sec-websocket-protocol']?.split(',') ?? [];
+  if (!offered.some((name) => name.trim() === callSubprotocol)) throw wrongHandshake();
+  if (server.services.listener.isRetired(state.connection)) throw stoppingError();
+};
+
+class RepeatableRequest extends HttpExchange implements RepeatableExchange {
+  get startedMs(): number {
+    return this.request.state.startedMs;
+  }
+
+  override send(text: string): FastifyReply {
+    addMark(this.reply, currentMark(this.request));
+    return super.send(text);
+  }
+
+  override sendInParts(pieces: AsyncGenerator<string>): Promise<void> {
+    addMark(this.reply, currentMark(this.request));
+    return super.sendInParts(pieces);
+  }
+
+  /** After status 200, only a broken connection can tell the client that the attempt has failed. */
+  breakOff(): void {
+    if (this.reply.sent) this.reply.raw.destroy();
+  }
+
+  fail(error: unknown, mayBeApplied: boolean, mark?: string): FastifyReply {
+    const { reply } = this;
+    const { status, body } = refusalOf(error, mayBeApplied, () => prepareError(reply, error));
+    addMark(reply, mark);
+    return sendJson(reply.code(status), body);
+  }
+}
+
+const addMark = (reply: FastifyReply, mark: string | undefined): void => {
+  if (mark !== undefined) reply.header('stockade-mark', mark);
+};

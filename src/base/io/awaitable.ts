@@ -11,6 +11,26 @@ export const andThen = <Value, Result>(
 ): Result | Promise<Awaited<Result>> =>
   value instanceof Promise ? (value.then(step) as Promise<Awaited<Result>>) : step(value);
 
+/** Calls `step` for each item, after the call before it has ended. */
+export const inOrder = <Item>(
+  items: readonly Item[],
+  step: (item: Item, at: number) => Awaitable<unknown>,
+): Awaitable<unknown> => {
+  const continueFrom = async (first: number, pending: Promise<unknown>): Promise<void> => {
+    await pending;
+    for (let at = first; at < items.length; at++) {
+      const result = step(items[at] as Item, at);
+      if (result instanceof Promise) await result;
+    }
+  };
+  for (let at = 0; at < items.length; at++) {
+    const result = step(items[at] as Item, at);
+    if (result instanceof Promise)
+      return at + 1 < items.length ? continueFrom(at + 1, result) : result;
+  }
+  return undefined;
+};
+
 /** Passes the result or the error of `work` to a callback, such as one of fastify's. */
 export const callBack = <Value>(
   work: () => Awaitable<Value>,

@@ -3,6 +3,7 @@
 
 import type { FastifyRequest } from 'fastify';
 import type { ErrorCode } from '#base/errors.ts';
+import type { Awaitable } from '#base/io/awaitable.ts';
 import { errorResponseFrom } from '#http/error-response.ts';
 import type { Charge } from '#http/memory-account.ts';
 import { callerOf } from '#http/plugins/auth.ts';
@@ -167,9 +168,9 @@ export class DataClient {
     return failure;
   }
 
-  /** Check it between steps and call `yieldTurn`, so that a long request does not stall others. */
-  get isTurnOver(): boolean {
-    return performance.now() - this.#turnStartMs >= sliceMs;
+  /** Call it between steps, so that a long request does not stall others. */
+  maybeYield(): Awaitable<void> {
+    return performance.now() - this.#turnStartMs >= sliceMs ? this.yieldTurn() : undefined;
   }
 
   /** Lets other requests run, and resolves when it is this user's turn again. */

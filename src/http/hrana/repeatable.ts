@@ -8,6 +8,7 @@ import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import * as Type from 'typebox';
 import { CodedError } from '#base/errors.ts';
+import { andThen } from '#base/io/awaitable.ts';
 import { closedObject } from '#base/json/shapes.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import { prepareError } from '#http/plugins/errors.ts';
@@ -25,6 +26,7 @@ import {
   requestsFrom,
   type StreamRequest,
 } from './messages.ts';
+import type { Pieces } from './response-body.ts';
 import { emptyOutput, renderResult } from './results.ts';
 import {
   batonMembers,
@@ -186,19 +188,25 @@ const run = (
   const mayBeExpired = baton !== null && endingOf(requests) === 'rollback';
   const guardsReplace = (reply.request.body as Type.Static<typeof repeatableBody>).guard_replace;
   const opening = { baton, mayBeExpired, attempt, guardsReplace: guardsReplace === true };
-  return serve(reply, opening, async function* (interpreter, stream) {
-    const tail = () => suspend(reply, stream, reportsState);
-    for await (const piece of interpreter.runPipeline(requests, tail)) {
-      if (attempt.stoppedBy !== undefined) {
-        // A large response has already begun with status 200. Only a broken connection can still
-        // tell the client that the attempt has failed.
-        if (reply.sent) reply.raw.destroy();
-        throw attempt.stoppedBy;
-      }
-      if (!reply.sent) addMark(reply);
-      yield piece;
+  const checked = (text: string): string => {
+    if (attempt.stoppedBy !== undefined) {
+      // A large response has already begun with status 200. Only a broken connection can still
+      // tell the client that the attempt has failed.
+      if (reply.sent) reply.raw.destroy();
+      throw attempt.stoppedBy;
     }
-  });
+    if (!reply.sent) addMark(reply);
+    return text;
+  };
+  async function* allChecked(pieces: Pieces): AsyncGenerator<string> {
+    for await (const piece of pieces) yield checked(piece);
+  }
+  return serve(reply, opening, (interpreter, stream) =>
+    andThen(
+      interpreter.runPipeline(requests, () => suspend(reply, stream, reportsState)),
+      (body) => (typeof body === 'string' ? checked(body) : allChecked(body)),
+    ),
+  );
 };
 
 /**

@@ -6,6 +6,7 @@
 //
 // A large result is cut into chunks after any row, so a chunk need not be valid JSON. Rows stay
 // text: they are already what the client needs, and would take far more memory as objects.
+import type { Awaitable } from '#base/io/awaitable.ts';
 import { largeResponseBytes } from '#http/limits.ts';
 import { splitJsonElements } from '#http/sliced-json.ts';
 import { isHranaError } from '#protocol/outcome.ts';
@@ -31,6 +32,9 @@ export interface ResultPart {
 
 /** A statement yields its result in any number of parts. An error can follow any but the last. */
 export type Output = ResultPart | Failure;
+
+/** Takes outputs one at a time. No further rows are fetched until it has. */
+export type OutputSink = (output: Output) => Awaitable<unknown>;
 
 /** The result of a statement that returns no rows and changes none. */
 export const emptyOutput: ResultPart = {
@@ -116,6 +120,43 @@ export const renderResult = ({ cols, rows, counts }: ResultPart): string => {
   const head = cols === undefined ? '' : colsKey + cols + rowsKey;
   return counts === undefined ? head + rows : `${head}${rows}],${countMembers(counts)}}`;
 };
+
+/**
+ * Renders a BatchResult, from the first element of `step_results` on. A step cannot have both rows
+ * and an error, so one that fails after some of its rows were sent fails the whole request.
+ */
+export class BatchResult {
+  /** The first such failure. The other steps still run. */
+  interruption: Failure | undefined;
+  readonly #errors: string[];
+  /** The number of elements of `step_results` so far. A skipped or failed step has null there. */
+  #begunSteps = 0;
+
+  constructor(stepCount: number) {
+    this.#errors = Array<string>(stepCount).fill('null');
+  }
+
+  /** Returns the text that an output adds. */
+  add(step: number, output: Output): string {
+    const begunSteps = this.#begunSteps;
+    if (output instanceof Failure) {
+      this.#errors[step] = JSON.stringify(output);
+      if (step >= begunSteps) return '';
+      this.interruption ??= output;
+      return interruptedResultEnd;
+    }
+    if (step < begunSteps) return renderResult(output);
+    this.#begunSteps = step + 1;
+    const separator = begunSteps > 0 ? ',' : '';
+    return `${separator}${'null,'.repeat(step - begunSteps)}${renderResult(output)}`;
+  }
+
+  end(): string {
+    const nullsAfter = ',null'.repeat(this.#errors.length - this.#begunSteps);
+    const lastElements = this.#begunSteps > 0 ? nullsAfter : nullsAfter.slice(','.length);
+    return `${lastElements}],"step_errors":[${this.#errors.join()}]}`;
+  }
+}
 
 /** Renders an output as Hrana's CursorEntry objects, in JSON. `step` is its index in the batch. */
 export function* renderEntries(step: number, output: Output): Sliced<readonly string[]> {

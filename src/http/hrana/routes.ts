@@ -15,13 +15,14 @@ import { querySchema } from '#http/query-parameters.ts';
 import { inSlices } from '#http/time-slices.ts';
 import type { Sliced } from '#protocol/sliced.ts';
 import { type Baton, formatBaton } from './batons.ts';
-import { type Interpreter, isFinalRollback } from './interpreter.ts';
+import { isFinalRollback } from './closing.ts';
+import type { Interpreter } from './interpreter.ts';
 import {
   type BatchStep,
   batchBody,
   cursorBody,
   executeBody,
-  Failure,
+  type Failure,
   pipelineBody,
   requestFailure,
   requestFrom,
@@ -123,7 +124,7 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
       andThen(converted(reply, requestsFrom(body.requests)), (requests) => {
         const opening = { baton: body.baton ?? null, mayBeExpired: isFinalRollback(requests) };
         return serve(reply, opening, (interpreter, stream) =>
-          interpreter.runPipeline(requests, () => stream.suspend().then(membersOf)),
+          interpreter.runPipeline(requests, () => andThen(stream.suspend(), membersOf)),
         );
       }),
     );
@@ -213,14 +214,9 @@ class FailedRequest extends Error {
 
 /** Version 1 has a stream for each request, and reports a failure by its status. */
 const serveVersion1 = (reply: FastifyReply, request: StreamRequest): Promise<void> =>
-  serve(reply, { baton: null, mayBeExpired: false }, async function* (interpreter, stream) {
-    let hasBegun = false;
-    for await (const part of interpreter.run(request, true)) {
-      if (part instanceof Failure) throw new FailedRequest(part);
-      // No `type` precedes the fields here, so a brace replaces the comma before the first.
-      yield hasBegun ? part : `{${part.slice(1)}`;
-      hasBegun = true;
-    }
-    await stream.close();
-    yield '}';
-  });
+  serve(reply, { baton: null, mayBeExpired: false }, (interpreter, stream) =>
+    interpreter.runAlone(request, (failure) => {
+      if (failure !== undefined) throw new FailedRequest(failure);
+      return stream.close();
+    }),
+  );

@@ -3,6 +3,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { FastifyReply } from 'fastify';
 import * as Type from 'typebox';
+import type { Awaitable } from '#base/io/awaitable.ts';
 import { closedObject, nullable } from '#base/json/shapes.ts';
 import { firstChunkBytes } from '#base/limits.ts';
 import { sendStream } from '#http/plugins/responses.ts';
@@ -11,6 +12,7 @@ import { type Baton, parseBaton } from './batons.ts';
 import { DataClient, type Defaults } from './data-client.ts';
 import { Interpreter } from './interpreter.ts';
 import { Failure } from './messages.ts';
+import type { Body, Pieces } from './response-body.ts';
 import { ExpiredBaton, Stream } from './stream.ts';
 
 /** Writes and transactions need further permissions, which the data service checks in each call. */
@@ -47,11 +49,11 @@ interface Opening {
   readonly guardsReplace?: boolean;
 }
 
-/** Runs a request on its stream. `run` yields the body, and suspends the stream. */
+/** Runs a request on its stream. `run` gives the body, and suspends the stream. */
 export const serve = async (
   reply: FastifyReply,
   { baton, mayBeExpired, defaults, attempt, guardsReplace = false }: Opening,
-  run: (interpreter: Interpreter, stream: Stream) => AsyncGenerator<string>,
+  run: (interpreter: Interpreter, stream: Stream) => Awaitable<Body>,
 ): Promise<void> => {
   const client = new DataClient(reply.request, defaults);
   client.attempt = attempt;
@@ -62,8 +64,9 @@ export const serve = async (
   else stream = await Stream.resume(client, parseBaton(baton));
   let isComplete = false;
   try {
-    const pieces = run(new Interpreter(stream, client), stream);
-    isComplete = await sendPieces(reply, client, stream, pieces);
+    const body = await run(new Interpreter(stream, client), stream);
+    if (typeof body === 'string') sendJson(reply, body);
+    isComplete = typeof body === 'string' || (await sendPieces(reply, client, stream, body));
     return reply;
   } finally {
     // The client cannot continue this stream, whose transaction would block writes until it
@@ -89,7 +92,7 @@ const sendPieces = async (
   reply: FastifyReply,
   client: DataClient,
   stream: Stream,
-  pieces: AsyncGenerator<string>,
+  pieces: Pieces,
 ): Promise<boolean> => {
   const head: string[] = [];
   if (await collectHead(pieces, head)) {
@@ -125,7 +128,7 @@ const sendPieces = async (
 };
 
 /** Moves pieces to `head` until it is large. Returns whether they have ended. */
-const collectHead = async (pieces: AsyncGenerator<string>, head: string[]): Promise<boolean> => {
+const collectHead = async (pieces: Pieces, head: string[]): Promise<boolean> => {
   for (let length = 0; length <= firstChunkBytes; ) {
     const piece = await pieces.next();
     if (piece.done === true) return true;

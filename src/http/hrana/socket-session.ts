@@ -16,8 +16,9 @@ import { HttpError } from '#http/plugins/errors.ts';
 import { parseJsonBody, validated } from '#http/plugins/schemas.ts';
 import { inSlices } from '#http/time-slices.ts';
 import type { Sliced } from '#protocol/sliced.ts';
+import { dependsOnClose } from './closing.ts';
 import { DataClient } from './data-client.ts';
-import { dependsOnClose, Interpreter } from './interpreter.ts';
+import { Interpreter } from './interpreter.ts';
 import {
   type BatchStep,
   Failure,
@@ -374,7 +375,8 @@ class SocketSession {
         ok: 'response_ok',
         error: 'response_error',
       };
-      const pieces = interpreter.respond([request], envelope, () => closesNext);
+      const body = await interpreter.runRequest(request, envelope, closesNext);
+      const pieces = typeof body === 'string' ? [body] : body;
       await this.#socket.send(pieces, (length) => client.release(length));
     });
   }

@@ -7,6 +7,7 @@ import { classify } from '#db/sql/statement-class.ts';
 import { endsStatement } from '#db/sql/statement-text.ts';
 import { itemsOfToken, keywordOf, type Token, tokenFrom, tokensIn } from '#db/sql/tokenizer.ts';
 import { isSetting } from '#db/sql/unused-state.ts';
+import type { Value } from '#protocol/command.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
 
 /**
@@ -25,6 +26,20 @@ export type ClassifiedSql = {
   /** A pragma whose value the stream keeps. `isOn` is undefined if the statement only reads it. */
   | { readonly kind: 'setting'; readonly name: string; readonly isOn: boolean | undefined }
 );
+
+/** A statement with the values of its parameters, by position. */
+export interface BoundSql {
+  readonly sql: ClassifiedSql;
+  readonly args: readonly Value[];
+}
+
+/** About the size of a statement in a command. */
+export const estimatedBytesOf = ({ sql, args }: BoundSql): number => {
+  let size = sql.text.length;
+  for (const value of args)
+    size += typeof value === 'string' || value instanceof Uint8Array ? value.length : 1;
+  return size;
+};
 
 /** Does nothing, and has an empty result. */
 export const noOperation: ClassifiedSql = { kind: 'read', text: ';' };

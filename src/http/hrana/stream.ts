@@ -12,7 +12,7 @@
 import { randomUUID } from 'node:crypto';
 import { CodedError, type ErrorCode } from '#base/errors.ts';
 import { unreachable } from '#base/invariant.ts';
-import { type Awaitable, andThen } from '#base/io/awaitable.ts';
+import { type Awaitable, andThen, inOrder } from '#base/io/awaitable.ts';
 import { cryptoRandom } from '#base/io/random.ts';
 import { firstStepBytesMax } from '#base/limits.ts';
 import { findUnsetCounter, mayCallCounters, type UnsetCounter } from '#db/sql/counter-calls.ts';
@@ -21,7 +21,7 @@ import { isChange } from '#db/sql/unused-state.ts';
 import { isDenial, isUnauthorizedSql } from '#http/service/caller.ts';
 import { type SqlRequest, TextTable } from '#http/service/data-request.ts';
 import { resultLostCode } from '#http/service/writes.ts';
-import type { Sql, Statement, Value } from '#protocol/command.ts';
+import type { Sql, Statement } from '#protocol/command.ts';
 import { type BatonClaim, firstBatonToken, holderOf, newRoutedId } from '#protocol/forward.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
 import { refused, type WriteRefusal } from '#protocol/write-request.ts';
@@ -46,17 +46,14 @@ import {
 } from './counters.ts';
 import { type DataClient, type DataReply, failureOf } from './data-client.ts';
 import { Failure, type JsonOrFailure } from './messages.ts';
-import { decodeOutputs, emptyOutput, type Output } from './results.ts';
-import { type ClassifiedSql, firstKeyword, noOperation } from './sql-text.ts';
-
-/** A statement with the values of its parameters, by position. */
-export interface BoundSql {
-  readonly sql: ClassifiedSql;
-  readonly args: readonly Value[];
-}
-
-/** Values for `for await`. A single value comes in an array, which costs less than a generator. */
-export type Series<Item> = AsyncIterable<Item> | Iterable<Awaitable<Item>>;
+import { decodeOutputs, emptyOutput, type Output, type OutputSink } from './results.ts';
+import {
+  type BoundSql,
+  type ClassifiedSql,
+  estimatedBytesOf,
+  firstKeyword,
+  noOperation,
+} from './sql-text.ts';
 
 interface Transaction {
   readonly id: string;
@@ -292,15 +289,16 @@ export class Stream {
    *
    * @param sentBaton from {@link batonBefore}, if the response could not wait for this call
    */
-  async suspend(sentBaton?: Baton): Promise<Baton | null> {
+  suspend(sentBaton?: Baton): Awaitable<Baton | null> {
     // A client that has exited will never commit. Without a rollback here, each BEGIN that it left
     // waiting would get the writer in turn, and block all writes until its time is up.
     const isAbandoned = !this.isAutocommit && this.#client.isHalfClosed;
-    if (isAbandoned || this.closedError !== undefined) {
-      await this.close();
-      return null;
-    }
-    if (this.#claim !== undefined) await this.checkBaton();
+    if (isAbandoned || this.closedError !== undefined) return andThen(this.close(), () => null);
+    if (this.#claim === undefined) return this.#save(sentBaton);
+    return this.checkBaton().then(() => this.#save(sentBaton));
+  }
+
+  #save(sentBaton: Baton | undefined): Awaitable<Baton> {
     // A client that sees its BEGIN fail expects no transaction, so the stream returns to
     // autocommit. But if a statement has rolled back, as with OR ROLLBACK, its error does not say
     // so. The client still expects a transaction then, so its later statements must go on failing.
@@ -316,11 +314,12 @@ export class Stream {
       aborted: this.#abortReason,
     };
     const state = JSON.stringify(saved);
-    const reply = await this.#client.send({ kind: 'stream-save', baton: baton.key, state });
-    // Throwing would withhold the results of writes that have committed. The next request will find
-    // the stream expired, so its transaction can never commit, and need not block others.
-    if (reply.kind === 'refused') this.#releaseWriter();
-    return baton;
+    return this.#client.send({ kind: 'stream-save', baton: baton.key, state }).then((reply) => {
+      // Throwing would withhold the results of writes that have committed. The next request will
+      // find the stream expired, so its transaction can never commit, and need not block others.
+      if (reply.kind === 'refused') this.#releaseWriter();
+      return baton;
+    });
   }
 
   /** Undefined unless the stream holds the writer, and a baton can carry all of its state. */
@@ -465,28 +464,27 @@ export class Stream {
     this.#storedTexts.delete(id);
   }
 
-  /**
-   * Runs one statement. Iterate over the result: a read starts only then, and may have many parts.
-   */
-  execute(statement: BoundSql): Series<Output> {
+  /** Runs one statement. A read may have many outputs. */
+  execute(statement: BoundSql, sink: OutputSink): Awaitable<unknown> {
     const result = this.#resultUnlessRead(statement);
-    if (result !== undefined) return [result];
-    return this.#read([statement], this.isAutocommit);
+    if (result !== undefined) return andThen(result, sink);
+    return this.#read([statement], this.isAutocommit, sink);
   }
 
   /**
    * Runs a BEGIN that takes the writer and, if it can, the statement after it in the same call.
-   * Yields the output of BEGIN, and that of `first` only if it has run.
+   * Returns the output of BEGIN, and that of `first` only if it has run.
    */
-  async *beginWith(begin: BoundSql, first: BoundSql): AsyncGenerator<Output> {
+  beginWith(begin: BoundSql, first: BoundSql): Awaitable<readonly Output[]> {
     const canBegin = this.noteAutocommit() && this.closedError === undefined;
+    const beginAlone = async () => [(await this.#resultUnlessRead(begin)) ?? emptyOutput];
     // The stream's pragmas have to run between BEGIN and the first statement.
     if (!canBegin || !mayGoWithBegin(first) || this.#pragmaStatements().length > 0)
-      return yield* this.execute(begin);
+      return beginAlone();
     // If the stream refused `first`, BEGIN would get the error.
-    if (callsCounters(first) && (await this.#findUnsetCounter([first])) !== undefined)
-      return yield* this.execute(begin);
-    yield* await this.#beginAndRun(first);
+    return andThen(this.#findUnsetCounter([first]), (unset) =>
+      unset === undefined ? this.#beginAndRun(first) : beginAlone(),
+    );
   }
 
   async #beginAndRun(first: BoundSql): Promise<readonly Output[]> {
@@ -540,29 +538,31 @@ export class Stream {
 
   /**
    * Runs a whole transaction as one request, so that the writer never waits for a round trip.
-   * Yields the results of BEGIN, the statements and COMMIT, up to the one that failed. A refusal of
-   * all the writes takes the place of BEGIN's result.
+   * Its outputs are those of BEGIN, the statements and COMMIT, up to the one that failed. A refusal
+   * of all the writes takes the place of BEGIN's result.
    */
-  async *executeAtomically(
+  async executeAtomically(
     statements: readonly BoundSql[],
     isReadOnly: boolean,
-  ): AsyncGenerator<Output> {
+    sink: OutputSink,
+  ): Promise<unknown> {
     this.noteAutocommit();
-    if (this.closedError !== undefined) return yield this.closedError;
-    if (statements.some(({ sql }) => sql.kind === 'write' || sql.kind === 'savepoint'))
-      return yield* isReadOnly
-        ? [this.#client.counted(readOnlyViolation)]
-        : await this.#writeAtomically(statements);
-    yield emptyOutput;
+    if (this.closedError !== undefined) return sink(this.closedError);
+    if (statements.some(({ sql }) => sql.kind === 'write' || sql.kind === 'savepoint')) {
+      if (isReadOnly) return sink(this.#client.counted(readOnlyViolation));
+      return inOrder(await this.#writeAtomically(statements), sink);
+    }
+    await sink(emptyOutput);
+    let hasFailed = false;
     try {
-      for await (const output of this.#read(statements, isReadOnly)) {
-        yield output;
-        if (output instanceof Failure) return;
-      }
+      await this.#read(statements, isReadOnly, (output) => {
+        hasFailed = output instanceof Failure;
+        return sink(output);
+      });
     } finally {
       this.#endTransaction();
     }
-    yield emptyOutput;
+    return hasFailed ? undefined : sink(emptyOutput);
   }
 
   /** Returns the outputs for `executeAtomically`. Those of BEGIN and COMMIT are empty. */
@@ -614,10 +614,9 @@ export class Stream {
     if (!reads && sql.kind !== 'write') return [];
     if (reads && firstKeyword(sql) === 'PRAGMA') {
       // The authorizer does not prepare pragmas, so only running one reveals its columns.
-      for await (const output of this.execute({ sql, args: [] })) {
-        if (output instanceof Failure) return output;
-        return JSON.parse(output.cols ?? '[]') as readonly unknown[];
-      }
+      const output = await this.#firstOutputOf({ sql, args: [] });
+      if (output instanceof Failure) return output;
+      if (output !== undefined) return JSON.parse(output.cols ?? '[]') as readonly unknown[];
     }
     if (this.#abortReason !== undefined) return this.#abortReason;
     const asSent = { texts: [sql.text], statements: [{ text: 0, positional: [], named: [] }] };
@@ -627,6 +626,15 @@ export class Stream {
     if (reply.kind === 'refused') return this.#handleReadRefusal(reply);
     const columns = JSON.parse(reply.json.toString()) as readonly unknown[] | string;
     return typeof columns === 'string' ? sqlError(columns) : columns;
+  }
+
+  async #firstOutputOf(statement: BoundSql): Promise<Output | undefined> {
+    const result = this.#resultUnlessRead(statement);
+    if (result !== undefined) return result;
+    const reply = await this.#send('query', [statement], { hasUserLevel: this.isAutocommit });
+    const { outputs, rest } = await this.#chunkOf(reply);
+    rest?.close();
+    return outputs[0];
   }
 
   get #foreignKeys(): boolean {
@@ -707,37 +715,46 @@ export class Stream {
     return { texts: table.texts, statements };
   }
 
-  /** Yields the results of reads in one snapshot, and fetches rows only as they are taken. */
-  async *#read(statements: readonly BoundSql[], hasUserLevel: boolean): AsyncGenerator<Output> {
-    let chunk = await this.#chunkOf(this.#send('query', statements, { hasUserLevel }));
-    const { rest } = chunk;
+  /** Runs reads in one snapshot, up to the first that fails. Fetches rows as they are taken. */
+  #read(statements: readonly BoundSql[], hasUserLevel: boolean, sink: OutputSink) {
+    return this.#send('query', statements, { hasUserLevel }).then((reply) =>
+      andThen(this.#chunkOf(reply), (chunk) =>
+        chunk.rest === undefined ? inOrder(chunk.outputs, sink) : this.#readRest(chunk, sink),
+      ),
+    );
+  }
+
+  async #readRest(chunk: Chunk, sink: OutputSink): Promise<void> {
+    const close = chunk.rest?.close;
     try {
       for (;;) {
-        for (const output of chunk.outputs) {
-          if (output instanceof Failure && this.isAutocommit)
-            this.#client.attempt?.noteFailedRead(output.message);
-          yield output;
-        }
-        // The next chunk continues the last result. If `#admit` has replaced that with a failure,
-        // its remaining rows would be taken for the result of the next statement.
-        if (chunk.rest === undefined || chunk.outputs.at(-1) instanceof Failure) return;
-        chunk = await this.#chunkOf(chunk.rest.next());
+        await inOrder(chunk.outputs, sink);
+        if (chunk.rest === undefined) return;
+        // A variable here would keep the raw reply in memory for as long as a slow client leaves
+        // this function suspended, although only the outputs are charged.
+        chunk = await chunk.rest.next().then((reply) => this.#chunkOf(reply));
       }
     } finally {
-      rest?.close();
+      close?.();
     }
   }
 
-  /**
-   * Decodes a reply. If `#read` did so itself, its variables would keep the raw reply in memory for
-   * as long as a slow client leaves it suspended, although only the outputs are charged.
-   */
-  async #chunkOf(call: Promise<DataReply>): Promise<Chunk> {
-    const reply = await call;
-    if (reply.kind === 'refused') return { outputs: [this.#handleReadRefusal(reply)] };
-    const { json, error, rest } = reply;
-    if (error !== '') return { outputs: [sqlError(error)], rest };
-    return andThen(this.#outputsOf(json, false), (outputs) => ({ outputs, rest }));
+  #chunkOf(reply: DataReply): Awaitable<Chunk> {
+    const rest = reply.kind === 'refused' ? undefined : reply.rest;
+    return andThen(this.#outputsOfRead(reply), (outputs) => {
+      const failure = outputs.find((output) => output instanceof Failure);
+      if (failure === undefined) return { outputs, rest };
+      if (this.isAutocommit) this.#client.attempt?.noteFailedRead(failure.message);
+      // The next chunk continues the last result. If `#admit` has replaced that with a failure,
+      // its remaining rows would be taken for the result of the next statement.
+      rest?.close();
+      return { outputs: outputs.slice(0, outputs.indexOf(failure) + 1) };
+    });
+  }
+
+  #outputsOfRead(reply: DataReply): Awaitable<readonly Output[]> {
+    if (reply.kind === 'refused') return [this.#handleReadRefusal(reply)];
+    return reply.error === '' ? this.#outputsOf(reply.json, false) : [sqlError(reply.error)];
   }
 
   #outputsOf(json: Buffer, isWrite: boolean): Awaitable<readonly Output[]> {
@@ -1056,14 +1073,6 @@ const mayGoWithBegin = (statement: BoundSql): boolean => {
   const { kind } = statement.sql;
   if (kind !== 'read' && kind !== 'write' && kind !== 'savepoint') return false;
   return estimatedBytesOf(statement) <= firstStepBytesMax;
-};
-
-/** About the size of a statement in a command. */
-export const estimatedBytesOf = ({ sql, args }: BoundSql): number => {
-  let size = sql.text.length;
-  for (const value of args)
-    size += typeof value === 'string' || value instanceof Uint8Array ? value.length : 1;
-  return size;
 };
 
 /** After too long a wait for the writer, the code is SQLITE_BUSY, which clients know to retry. */

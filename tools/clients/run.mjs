@@ -189,7 +189,8 @@ const runCheck = async (name, check, env) => {
   const [command, ...args] = check(url);
   const { status } = spawnSync(command, args, { cwd: directory, env, stdio: 'inherit' });
   // Becoming leader would have changed the term.
-  if ((await fetchRaftStatus(url.origin)).term !== term) return 'failed: an election interrupted it';
+  if ((await fetchRaftStatus(url.origin)).term !== term)
+    return 'failed: an election interrupted it';
   return status === 0 ? `ok (${versions[name]})` : 'failed: see above';
 };
 

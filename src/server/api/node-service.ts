@@ -135,8 +135,8 @@ export const createNodeService = (
   releasePermit: (kind: PermitKind) => permits.release(channel, kind),
 
   /** The node's part of /status. */
-  status: async () => ({
-    ...(await collectStatus(node, apiServers, audit.state)),
+  status: (): Record<string, unknown> => ({
+    ...collectStatus(node, apiServers, audit.state),
     ...(permits.isHeld('load') && { load_running: true }),
   }),
 

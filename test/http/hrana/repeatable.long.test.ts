@@ -471,6 +471,10 @@ test('a stream that begins from a state has its pragmas and counters, and writes
   for (const baton of ['s~', `s~${randomUUID()}`, `s~initial/${randomUUID()}`]) {
     const body = JSON.stringify({ baton, requests: [execute(insert)] });
     const headers = { 'idempotency-key': randomUUID(), 'stockade-mark': mark };
-    assert.equal((await atLeader(body, headers)).status, 400, baton);
+    assert.match(
+      (await atLeader(body, headers)).text,
+      /"code":"(?:BAD_REQUEST|bad_request)"/,
+      baton,
+    );
   }
 });

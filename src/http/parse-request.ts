@@ -12,8 +12,8 @@ import {
   statementBytesMax,
   statementsMax,
 } from '#base/limits.ts';
+import { itemsOfText, Pace, type Sliced } from '#base/sliced.ts';
 import type { Sql, Statement, Value } from '#protocol/command.ts';
-import { itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
 import { integerOf } from '#protocol/statement-codec.ts';
 import { countKeys, firstPlaceholder, withPlaceholders } from './json-scan.ts';
 import { TextTable } from './service/data-request.ts';

@@ -1,7 +1,7 @@
 // Parses JSON of any size without blocking the event loop. A scan finds the structure of the text,
 // and JSON.parse gets a few members of one array or object at a time.
 import { jsonDepthMax, parametersMax } from '#base/limits.ts';
-import type { Sliced } from '#protocol/sliced.ts';
+import type { Sliced } from '#base/sliced.ts';
 
 /** JSON.parse takes about a millisecond for this much, whatever it holds. */
 export const jsonPieceLength = 16 * 1024;

@@ -3,7 +3,7 @@
 // process has one event loop.
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { RoundRobin } from '#base/io/round-robin.ts';
-import type { Sliced } from '#protocol/sliced.ts';
+import type { Sliced } from '#base/sliced.ts';
 
 /** A small request needs a few turns, and waits for one slice in each. */
 export const sliceMs = 4;

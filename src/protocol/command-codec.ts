@@ -1,5 +1,6 @@
 // Encodes and decodes a Command (command.proto).
 
+import { atOnce, type Sliced } from '#base/sliced.ts';
 import {
   type Command,
   type Idempotency,
@@ -18,7 +19,6 @@ import {
   malformedMessage,
   splitField,
 } from './protobuf.ts';
-import { atOnce, type Sliced } from './sliced.ts';
 import {
   isLong,
   statementLimits,

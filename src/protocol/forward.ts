@@ -5,6 +5,7 @@
 import { CodedError } from '#base/errors.ts';
 import { invariant } from '#base/invariant.ts';
 import type { Random } from '#base/io/random.ts';
+import type { Sliced } from '#base/sliced.ts';
 import { isIdempotencyKey, isTransactionId, type Sql } from './command.ts';
 import { StatementsSchema } from './generated/command_pb.js';
 import {
@@ -24,7 +25,6 @@ import {
   protoPieceBytes,
   splitField,
 } from './protobuf.ts';
-import type { Sliced } from './sliced.ts';
 import {
   isLong,
   statementLimits,

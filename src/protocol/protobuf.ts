@@ -3,7 +3,7 @@
 
 import protobuf, { type Field, type INamespace, type Reader, type Type } from 'protobufjs/light.js';
 import { CodedError } from '#base/errors.ts';
-import type { Sliced } from './sliced.ts';
+import type { Sliced } from '#base/sliced.ts';
 
 /** A message type, as exported by the files in `generated`. */
 export interface Schema<Message> {

@@ -3,6 +3,7 @@
 
 import { CodedError } from '#base/errors.ts';
 import { commandStatementsMax, parametersMax, statementBytesMax } from '#base/limits.ts';
+import { atOnce, itemsOfText, itemsPerSlice, mapSliced, Pace, type Sliced } from '#base/sliced.ts';
 import type { Sql, Statement, Value } from './command.ts';
 import {
   Statements_Kind as Kind,
@@ -17,7 +18,6 @@ import {
   malformedMessage,
   tooMany,
 } from './protobuf.ts';
-import { atOnce, itemsOfText, itemsPerSlice, mapSliced, Pace, type Sliced } from './sliced.ts';
 
 /** The parameters of all statements together. A body of 8 MiB cannot hold many more. */
 const valuesMax = 4 * 1024 * 1024;

@@ -2,13 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { atOnce } from '#base/sliced.ts';
 import {
   type HexStrings,
   statementsFromJson,
   statementsFromTextBody,
 } from '#http/parse-request.ts';
 import type { Sql, Statement, Value } from '#protocol/command.ts';
-import { atOnce } from '#protocol/sliced.ts';
 import { fc } from '#test/support/seeded-fast-check.ts';
 
 const parse = (body: string | Buffer, hexStrings?: HexStrings): Sql => {

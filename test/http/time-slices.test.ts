@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { mapSliced, type Sliced } from '#base/sliced.ts';
 import { inSlices, sliceMs } from '#http/time-slices.ts';
-import { mapSliced, type Sliced } from '#protocol/sliced.ts';
 
 test('small work is done at once', () => {
   assert.deepEqual(inSlices('ada', mapSliced([1, 2], String)), ['1', '2']);

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { InvariantError } from '#base/invariant.ts';
 import { commandStatementsMax, parametersMax, statementBytesMax } from '#base/limits.ts';
+import { atOnce } from '#base/sliced.ts';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { Command, Value } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
@@ -21,7 +22,6 @@ import {
 } from '#protocol/generated/command_pb.js';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
 import { encodeProto, type Fields } from '#protocol/protobuf.ts';
-import { atOnce } from '#protocol/sliced.ts';
 
 const badRequest = { name: 'CodedError', code: 'bad_request' };
 

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CodedError } from '#base/errors.ts';
+import { atOnce } from '#base/sliced.ts';
 import { decodeClusterRecord, encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import type { Command, Value } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
@@ -15,7 +16,6 @@ import {
   type ForwardRequest,
 } from '#protocol/forward.ts';
 import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
-import { atOnce } from '#protocol/sliced.ts';
 import { fc } from '#test/support/seeded-fast-check.ts';
 
 const values: readonly Value[] = [

@@ -1,11 +1,11 @@
 // Long messages are encoded and decoded in slices, with the same bytes and the same checks.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { atOnce } from '#base/sliced.ts';
 import type { Statement } from '#protocol/command.ts';
 import { decodeCommand, decodeCommandHeader, encodeCommand } from '#protocol/command-codec.ts';
 import { CommandSchema, StatementsSchema } from '#protocol/generated/command_pb.js';
 import { decodeListsSliced, decodeProto, encodeProto } from '#protocol/protobuf.ts';
-import { atOnce } from '#protocol/sliced.ts';
 import { statementLimits } from '#protocol/statement-codec.ts';
 
 const statements = Array.from(

@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { atOnce } from '#base/sliced.ts';
 import { MemoryAccount } from '#http/memory-account.ts';
 import { defaultOptions } from '#http/service/data-request.ts';
 import { encodeForwardRequest } from '#protocol/forward.ts';
-import { atOnce } from '#protocol/sliced.ts';
 import { refused } from '#protocol/write-request.ts';
 import { queueDefaults } from '#test/config/support.ts';
 import { eventually } from '#test/harness/wait.ts';

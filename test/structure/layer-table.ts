@@ -142,7 +142,7 @@ export const moduleRules: readonly ModuleRule[] = [
   { module: 'csv-parse', only: ['cli/shell/'] },
   { module: '@exodus/bytes/encoding-lite.js', only: ['base/text/decode.ts'] },
   { module: 'jsonc-parser', only: ['base/json/strict-json.ts'] },
-  { module: 'fastest-levenshtein', only: ['config/', 'cli/'] },
+  { module: 'fastest-levenshtein', only: ['config/', 'cli/', 'http/query-parameters.ts'] },
   { module: 'pino', only: ['base/telemetry/'] },
   { module: 'msgpackr/pack', only: ['base/ipc/message-codec.ts'] },
   { module: 'protobufjs/light.js', only: ['protocol/protobuf.ts'] },

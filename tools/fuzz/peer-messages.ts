@@ -1,6 +1,7 @@
 // The calls of a read replica. `edge` is as in framing.ts.
 
 import { bodyBytesMax, parametersMax, payloadBytesMax } from '#base/limits.ts';
+import { atOnce } from '#base/sliced.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { Value } from '#protocol/command.ts';
 import {
@@ -11,7 +12,6 @@ import {
 } from '#protocol/forward.ts';
 import { ForwardRequestSchema } from '#protocol/generated/forward_pb.js';
 import { encodeProto, formatVersion } from '#protocol/protobuf.ts';
-import { atOnce } from '#protocol/sliced.ts';
 import { statementsMessage } from '#protocol/statement-codec.ts';
 
 export interface PeerMessage {

@@ -23,7 +23,6 @@ const reasons: Partial<Record<ReturnType<typeof printParseErrorCode>, string>> =
   CommaExpected: 'a comma is missing',
   CloseBraceExpected: 'a comma or } is missing',
   CloseBracketExpected: 'a comma or ] is missing',
-  EndOfFileExpected: 'unexpected text after the value',
   InvalidCommentToken: 'JSON has no comments; remove this one',
   UnexpectedEndOfComment: 'JSON has no comments; remove this one',
   UnexpectedEndOfString: 'unterminated string',
@@ -79,6 +78,8 @@ export const checkStrictJson = (text: string, depthMax: number): StrictJson => {
       const next = text.charAt(offset);
       if (/[\]}]/.test(next) && text.slice(0, offset).trimEnd().endsWith(','))
         throw new Fault(line, `trailing comma before ${next}`);
+      if (open.length === 1 && top.size > 0 && !/[#/]/.test(next))
+        throw new Fault(line, 'unexpected text after the value');
       const name = next === '#' ? 'InvalidCommentToken' : printParseErrorCode(code);
       throw new Fault(line, reasons[name] ?? 'a number is invalid');
     },

@@ -3,11 +3,11 @@
 
 import { CodedError, messageOf } from '#base/errors.ts';
 import { openStream } from '#base/io/file-streams.ts';
+import { atOnce } from '#base/sliced.ts';
 import { textOfStream } from '#base/text/decode.ts';
 import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 import { isTemporaryCreate } from '#db/sql/unused-state.ts';
 import { splitSql } from '#http/hrana/sql-text.ts';
-import { atOnce } from '#protocol/sliced.ts';
 
 /**
  * Yields the bytes of a file that the user has named, in chunks.

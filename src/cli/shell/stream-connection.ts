@@ -2,11 +2,11 @@
 // savepoint that begins a transaction, and pragmas that outlive a lost transaction.
 
 import { CodedError } from '#base/errors.ts';
+import { atOnce } from '#base/sliced.ts';
 import { type ApiClient, workTimeoutMs } from '#cli/client/api-client.ts';
 import { quoteName } from '#db/sql/names.ts';
 import { type Control, controlFrom, followControl } from '#db/sql/transaction-levels.ts';
 import { type ClassifiedSql, noOperation, splitSql } from '#http/hrana/sql-text.ts';
-import { atOnce } from '#protocol/sliced.ts';
 import {
   type ReportedLimits,
   type RunOptions,

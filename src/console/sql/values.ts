@@ -54,8 +54,8 @@ export const valueFrom = (storageClass: StorageClass, text: string): Value => {
 export const withLineFeeds = (text: string): string => text.replaceAll(/\r\n?/g, '\n');
 
 /**
- * Applies an edit in a text area to the text that it showed. Line ends outside the edit stay as they
- * were, and new ones are like the first.
+ * Applies an edit in a text area to the text that it showed. Line ends outside the edit stay as
+ * they were, and new ones are like the first.
  */
 export const editedText = (text: string, typed: string): string => {
   const shown = withLineFeeds(text);

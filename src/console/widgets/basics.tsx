@@ -234,7 +234,7 @@ export const List = <Item,>(props: {
     </div>
   );
 
-/** A modal panel, in which the browser traps the focus. It is open for as long as it is rendered. */
+/** A modal panel, in which the browser traps the focus. It is open while it is rendered. */
 export const Panel = (
   props: Parent & {
     readonly title: string;

@@ -2,7 +2,7 @@
 // Each request, transaction or stream is a connection of its own, so a client that means the write
 // of another one would silently get 0.
 
-import { Pace, type Sliced } from '#protocol/sliced.ts';
+import { Pace, type Sliced } from '#base/sliced.ts';
 import { tableQueryOf } from './schema-rules.ts';
 import { endsStatement } from './statement-text.ts';
 import { itemsOfToken, keywordOf, nameOf, type Token, tokensIn } from './tokenizer.ts';

@@ -2,6 +2,7 @@
 // At the commit, those that did more than read become one command, which followers run at once.
 
 import { payloadBytesMax } from '#base/limits.ts';
+import { atOnce } from '#base/sliced.ts';
 import { findUnsetCounter, type Written, writtenAfter } from '#db/sql/counter-calls.ts';
 import { formatErrorResult } from '#db/sqlite/results.ts';
 import { partOfStep } from '#protocol/bulk-step.ts';
@@ -10,7 +11,6 @@ import { decodeCommand } from '#protocol/command-codec.ts';
 import { type TransactionCommit, transactionCommandOf } from '#protocol/entry-data.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import type { Proposal } from '#protocol/proposal.ts';
-import { atOnce } from '#protocol/sliced.ts';
 import { type KeyEnforcement, nextEnforcement } from './foreign-keys.ts';
 import { isRead, type ParsedCommand, parseCommand } from './parsed-command.ts';
 import { mixedForeignKeys, tooLarge } from './refusals.ts';

@@ -110,7 +110,7 @@ const nullableColumns = (engine: Engine, table: string): readonly string[] =>
     .all({ anonymous: [table] }, false)
     .map(([name]) => String(name));
 
-/** Queries trust NOT NULL, and would not find these rows by IS NULL. `columns` are in lower case. */
+/** Queries trust NOT NULL, so IS NULL would miss these rows. `columns` are in lower case. */
 const refuseNulls = (engine: Engine, table: string, columns: readonly string[]): void => {
   if (columns.length === 0) return;
   const nullable = nullableColumns(engine, table);

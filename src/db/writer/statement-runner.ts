@@ -293,7 +293,7 @@ export class StatementRunner {
 
   /**
    * A client takes rows that cannot be returned for the failure of its write, so that must not be
-   * kept. Other nodes cannot undo it, because the limits and the format of results are the leader's.
+   * kept. Other nodes cannot undo it, because the limits and format of results are the leader's.
    */
   #requireDeliverable({ last, parsed }: SingleStatement, outcome: StatementOutcome): void {
     // Only the last statement of a text has a result.

@@ -3,9 +3,9 @@
 // silently store 0 as a row's parent. The stream's values are therefore written into the SQL before
 // it is authorized.
 
+import { Pace, type Sliced } from '#base/sliced.ts';
 import { headTokensMax, isDataHead, makesCalls, type Written } from '#db/sql/counter-calls.ts';
 import { itemsOfToken, nameOf, tokenFrom, tokensIn, tokensOf } from '#db/sql/tokenizer.ts';
-import { Pace, type Sliced } from '#protocol/sliced.ts';
 import { Failure } from './messages.ts';
 import type { Output } from './results.ts';
 import { type ClassifiedSql, firstKeyword, joinStatements } from './sql-text.ts';

@@ -3,6 +3,7 @@
 
 import type { FastifyRequest } from 'fastify';
 import type { ErrorCode } from '#base/errors.ts';
+import type { Sliced } from '#base/sliced.ts';
 import { errorResponseFrom } from '#http/error-response.ts';
 import type { Charge } from '#http/memory-account.ts';
 import { callerOf } from '#http/plugins/auth.ts';
@@ -18,7 +19,6 @@ import { inSlices, nextSlice, sliceMs } from '#http/time-slices.ts';
 import type { Holder } from '#protocol/forward.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { bufferOf } from '#protocol/protobuf.ts';
-import type { Sliced } from '#protocol/sliced.ts';
 import { sqlFailureCodeOf } from '#protocol/statement-cost.ts';
 import { refused, type WriteRefusal } from '#protocol/write-request.ts';
 import { libsqlFreshnessMs } from '#security/auth/user-limits.ts';

@@ -11,12 +11,12 @@
 import { unreachable } from '#base/invariant.ts';
 import { andThen } from '#base/io/awaitable.ts';
 import { statementsMax } from '#base/limits.ts';
+import { Pace, type Sliced } from '#base/sliced.ts';
 import { isChange, type Role, unusedSettingRefusal, unusedSettings } from '#db/sql/unused-state.ts';
 import { responseSliceBytes } from '#http/limits.ts';
 import { resultLostCode } from '#http/service/writes.ts';
 import { bulkStepTarget } from '#protocol/bulk-step.ts';
 import type { Value } from '#protocol/command.ts';
-import { Pace, type Sliced } from '#protocol/sliced.ts';
 import { initialPragmas } from './batons.ts';
 import { isDataStatement } from './counters.ts';
 import type { DataClient } from './data-client.ts';

@@ -7,9 +7,9 @@ import { CodedError, type ErrorCode } from '#base/errors.ts';
 import { unreachable } from '#base/invariant.ts';
 import { count, nullable, taggedUnion } from '#base/json/shapes.ts';
 import { headerBytesMax, parametersMax, statementsMax } from '#base/limits.ts';
+import { Pace, type Sliced } from '#base/sliced.ts';
 import { deferredList, validated } from '#http/plugins/schemas.ts';
 import type { Value } from '#protocol/command.ts';
-import { Pace, type Sliced } from '#protocol/sliced.ts';
 
 /** SQL text, or the id under which the stream has stored it. */
 export type SqlSource = string | number;

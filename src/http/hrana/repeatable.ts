@@ -9,13 +9,13 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import * as Type from 'typebox';
 import { CodedError } from '#base/errors.ts';
 import { closedObject } from '#base/json/shapes.ts';
+import { atOnce } from '#base/sliced.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import { prepareError } from '#http/plugins/errors.ts';
 import { isDenial } from '#http/service/caller.ts';
 import { inSlices } from '#http/time-slices.ts';
 import { isTransactionId } from '#protocol/command.ts';
 import { formatMark, markPattern } from '#protocol/mark.ts';
-import { atOnce } from '#protocol/sliced.ts';
 import { Attempt, DeadlineMissed, Interrupted, isTransient, OutcomeUnknown } from './attempt.ts';
 import { type Baton, formatBaton, parseBaton } from './batons.ts';
 import {

@@ -6,10 +6,11 @@
 //
 // A large result is cut into chunks after any row, so a chunk need not be valid JSON. Rows stay
 // text: they are already what the client needs, and would take far more memory as objects.
+
+import { itemsOfText, Pace, type Sliced } from '#base/sliced.ts';
 import { largeResponseBytes } from '#http/limits.ts';
 import { splitJsonElements } from '#http/sliced-json.ts';
 import { isHranaError } from '#protocol/outcome.ts';
-import { itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
 import { Failure } from './messages.ts';
 
 /** The last members of Hrana's StmtResult. */

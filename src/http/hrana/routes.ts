@@ -8,12 +8,12 @@ import { isErrorCode } from '#base/errors.ts';
 import { andThen } from '#base/io/awaitable.ts';
 import { closedObject, count } from '#base/json/shapes.ts';
 import { firstChunkBytes } from '#base/limits.ts';
+import type { Sliced } from '#base/sliced.ts';
 import { statusOf } from '#http/error-response.ts';
 import { empty } from '#http/openapi/schemas.ts';
 import { prepareError } from '#http/plugins/errors.ts';
 import { querySchema } from '#http/query-parameters.ts';
 import { inSlices } from '#http/time-slices.ts';
-import type { Sliced } from '#protocol/sliced.ts';
 import { type Baton, formatBaton } from './batons.ts';
 import { type Interpreter, isFinalRollback } from './interpreter.ts';
 import {

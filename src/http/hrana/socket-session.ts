@@ -8,6 +8,7 @@ import type { FastifyContextConfig, FastifyRequest } from 'fastify';
 import { CodedError } from '#base/errors.ts';
 import { unreachable } from '#base/invariant.ts';
 import { withTimeout } from '#base/io/timers.ts';
+import type { Sliced } from '#base/sliced.ts';
 import { BoundedSocket, closeCodes } from '#http/connections/bounded-socket.ts';
 import { requestOverheadBytes, responseSliceBytes } from '#http/limits.ts';
 import { Charge, noMemoryError } from '#http/memory-account.ts';
@@ -15,7 +16,6 @@ import { callerOf } from '#http/plugins/auth.ts';
 import { HttpError } from '#http/plugins/errors.ts';
 import { parseJsonBody, validated } from '#http/plugins/schemas.ts';
 import { inSlices } from '#http/time-slices.ts';
-import type { Sliced } from '#protocol/sliced.ts';
 import { DataClient } from './data-client.ts';
 import { dependsOnClose, Interpreter } from './interpreter.ts';
 import {

@@ -2,12 +2,12 @@
 // stream instead of the database. This only routes statements. The authorizer still checks each.
 
 import { parametersMax, statementsMax } from '#base/limits.ts';
+import { Pace, type Sliced } from '#base/sliced.ts';
 import { isPragmaOn, type Pragma, pragmaRuleOf } from '#db/sql/pragmas.ts';
 import { classify } from '#db/sql/statement-class.ts';
 import { endsStatement } from '#db/sql/statement-text.ts';
 import { itemsOfToken, keywordOf, type Token, tokenFrom, tokensIn } from '#db/sql/tokenizer.ts';
 import { isSetting } from '#db/sql/unused-state.ts';
-import { Pace, type Sliced } from '#protocol/sliced.ts';
 
 /**
  * One statement, classified by what a stream does with it. `savepoint` includes RELEASE and

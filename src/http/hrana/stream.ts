@@ -15,6 +15,7 @@ import { unreachable } from '#base/invariant.ts';
 import { type Awaitable, andThen } from '#base/io/awaitable.ts';
 import { cryptoRandom } from '#base/io/random.ts';
 import { firstStepBytesMax } from '#base/limits.ts';
+import { Pace, type Sliced } from '#base/sliced.ts';
 import { findUnsetCounter, mayCallCounters, type UnsetCounter } from '#db/sql/counter-calls.ts';
 import type { Pragma } from '#db/sql/pragmas.ts';
 import { isChange } from '#db/sql/unused-state.ts';
@@ -23,7 +24,6 @@ import { type SqlRequest, TextTable } from '#http/service/data-request.ts';
 import { resultLostCode } from '#http/service/writes.ts';
 import type { Sql, Statement, Value } from '#protocol/command.ts';
 import { type BatonClaim, firstBatonToken, holderOf, newRoutedId } from '#protocol/forward.ts';
-import { Pace, type Sliced } from '#protocol/sliced.ts';
 import { refused, type WriteRefusal } from '#protocol/write-request.ts';
 import { describeUnknownOutcome } from './attempt.ts';
 import {

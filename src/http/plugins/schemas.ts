@@ -11,6 +11,7 @@ import { type Awaitable, andThen, callBack } from '#base/io/awaitable.ts';
 import { ajvOptions, explainMismatch } from '#base/json/schema.ts';
 import { checkStrictJson } from '#base/json/strict-json.ts';
 import { jsonDepthMax } from '#base/limits.ts';
+import type { Sliced } from '#base/sliced.ts';
 import {
   checkedQuery,
   explainQueryMismatch,
@@ -22,7 +23,6 @@ import {
 } from '#http/query-parameters.ts';
 import { JsonLimitError, jsonPieceLength, parseJsonSliced } from '#http/sliced-json.ts';
 import { inSlices } from '#http/time-slices.ts';
-import type { Sliced } from '#protocol/sliced.ts';
 import { bodyOf } from './bodies.ts';
 
 const ajv = new Ajv({

@@ -5,6 +5,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import * as Type from 'typebox';
 import { andThen } from '#base/io/awaitable.ts';
 import { closedObject } from '#base/json/shapes.ts';
+import { itemsOfText, mapSliced } from '#base/sliced.ts';
 import { goJsonString } from '#http/go-json.ts';
 import { dataErrors, writeErrors } from '#http/openapi/route-errors.ts';
 import {
@@ -21,7 +22,6 @@ import { querySchema, readParameters, resultParameters } from '#http/query-param
 import { inSlices } from '#http/time-slices.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
 import type { Sql } from '#protocol/command.ts';
-import { itemsOfText, mapSliced } from '#protocol/sliced.ts';
 import {
   parseBody,
   parseJsonBody,

@@ -8,6 +8,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { CodedError } from '#base/errors.ts';
 import { type Awaitable, andThen } from '#base/io/awaitable.ts';
+import { itemsOfText, Pace, type Sliced } from '#base/sliced.ts';
 import { findUnsetCounter, mayCallCounters } from '#db/sql/counter-calls.ts';
 import { usesDbstat, withReadableTables } from '#db/sql/dbstat.ts';
 import { parameterize } from '#db/sql/parameterize.ts';
@@ -25,7 +26,6 @@ import type {
   ResultColumn,
 } from '#protocol/authorization.ts';
 import type { Sql, Statement } from '#protocol/command.ts';
-import { itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
 import type { Principal } from '#security/auth/principal.ts';
 import { AuthorizationCache, dependsOnOrder, type UserResults } from './authorization-cache.ts';
 import { denied, requirePermission } from './caller.ts';

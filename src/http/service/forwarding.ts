@@ -9,6 +9,7 @@ import { LRUCache } from 'lru-cache';
 import { CodedError, isErrorCode } from '#base/errors.ts';
 import { cryptoRandom } from '#base/io/random.ts';
 import { payloadBytesMax, resultIdleMs } from '#base/limits.ts';
+import { atOnce, itemsOfText, Pace, type Sliced } from '#base/sliced.ts';
 import type { Backend } from '#http/backend.ts';
 import type { ClientCertificateOptions } from '#http/client-certificates.ts';
 import { errorResponseFrom, renderErrorBody } from '#http/error-response.ts';
@@ -27,7 +28,6 @@ import {
   newRoutedId,
 } from '#protocol/forward.ts';
 import { type ListLimits, protoPieceBytes } from '#protocol/protobuf.ts';
-import { atOnce, itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
 import { statementLimitsFor } from '#protocol/statement-codec.ts';
 import type { Auth } from '#security/auth/auth.ts';
 import type { Caller } from './caller.ts';

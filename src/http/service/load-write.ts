@@ -4,6 +4,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError, type ErrorCode } from '#base/errors.ts';
 import { commandStatementsMax } from '#base/limits.ts';
+import type { Sliced } from '#base/sliced.ts';
 import { loadRetryMs, loadRetryMsMax, loadStepDeadlineMs } from '#http/limits.ts';
 import { splitJsonElements } from '#http/sliced-json.ts';
 import { inSlices } from '#http/time-slices.ts';
@@ -11,7 +12,6 @@ import type { WritePlan } from '#protocol/backend.ts';
 import type { Sql, Statement } from '#protocol/command.ts';
 import { failedWriteError, transientLoadErrors } from '#protocol/load-errors.ts';
 import { tooMany } from '#protocol/protobuf.ts';
-import type { Sliced } from '#protocol/sliced.ts';
 import { decodeStatements } from '#protocol/statement-codec.ts';
 import type { Caller } from './caller.ts';
 import { type DataResult, defaultOptions, type SqlRequest, TextTable } from './data-request.ts';

@@ -1,9 +1,11 @@
 // Groups of files on a disk that responds. See e2e/faults/outside-faults.test.ts for the others.
 import assert from 'node:assert/strict';
+import { X509Certificate } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { rootCertificates } from 'node:tls';
 import { readStoreSettings, storeFilePaths } from '#backup/store/open-store.ts';
 import { FileGroup } from '#base/configured-files/file-group.ts';
 
@@ -17,11 +19,14 @@ test('one poll finds a changed store file together with the CA that it now names
   assert.equal(await files.poll(), false);
 
   const store = { type: 's3', endpoint: 'https://s3.example', bucket: 'backups', ca: 'ca.crt' };
-  writeFileSync(join(directory, 'ca.crt'), 'the CA');
+  const ca = rootCertificates[0] ?? '';
+  writeFileSync(join(directory, 'ca.crt'), ca);
   writeFileSync(path, JSON.stringify(store), { mode: 0o600 });
   assert.throws(() => readStoreSettings(path, files), /ENOENT/);
   assert.equal(await files.poll(), true);
-  assert.partialDeepStrictEqual(readStoreSettings(path, files), { ca: 'the CA' });
+  assert.partialDeepStrictEqual(readStoreSettings(path, files), {
+    ca: new X509Certificate(ca).toString(),
+  });
 });
 
 test('a write that fails gives its reason, and the next one succeeds', async () => {

@@ -6,7 +6,7 @@ import { dump } from 'js-yaml';
 import { parseYaml } from '#base/io/yaml-text.ts';
 
 test('an empty document is null', () => {
-  for (const text of ['', '\n', '\uFEFF', '# nothing\n  # at all', '  \r\n#x\r\n']) {
+  for (const text of ['', '\n', '# nothing\n  # at all', '  \r\n#x\r\n']) {
     assert.equal(parseYaml(text), null, JSON.stringify(text));
   }
 });

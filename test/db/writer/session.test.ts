@@ -264,7 +264,7 @@ test('a text that commits reports the counters of its own writes', (t) => {
 
 test('replicas with different result limits store the same outcome under a key', (t) => {
   const db = new Replicas(t, petsSchema, true, { rowsMax: 1 });
-  assert.match(db.send(['DELETE FROM pet RETURNING id'], { key: 'k' }), /db\.maxRows/);
+  assert.match(db.send(['SELECT id FROM pet', 'DELETE FROM pet'], { key: 'k' }), /db\.maxRows/);
   assert.deepEqual(db.rows('SELECT count(*) FROM pet'), [[0]]);
 });
 

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { collectGarbage } from '#base/io/garbage-collector.ts';
+import { atOnce } from '#base/sliced.ts';
 import { initialCounters, withCounters } from '#http/hrana/counters.ts';
-import { atOnce } from '#protocol/sliced.ts';
 
 test("a stream's rowid reaches the rows of a new table, but never the schema", () => {
   const counters = { ...initialCounters, rowid: '8' };

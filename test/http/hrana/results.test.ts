@@ -1,9 +1,9 @@
 // From the text that a reader writes to the entries of a cursor.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { atOnce } from '#base/sliced.ts';
 import { hranaHead, hranaTail, hranaValue } from '#db/sqlite/hrana-results.ts';
 import { decodeOutputs, renderEntries } from '#http/hrana/results.ts';
-import { atOnce } from '#protocol/sliced.ts';
 
 const entriesOf = (chunk: string): readonly string[] =>
   atOnce(decodeOutputs(Buffer.from(chunk), (output) => output)).flatMap((output) =>

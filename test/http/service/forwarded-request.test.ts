@@ -2,12 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { atOnce } from '#base/sliced.ts';
 import { type DataRequest, defaultOptions } from '#http/service/data-request.ts';
 import { messageOf, requestOf } from '#http/service/forwarded-request.ts';
 import { RunningRequest } from '#http/service/running-requests.ts';
 import { decodeForwardRequest, encodeForwardRequest, isReadOnly } from '#protocol/forward.ts';
 import { encodeLoadStep, loadIdBytes } from '#protocol/load-step.ts';
-import { atOnce } from '#protocol/sliced.ts';
 import { testCaller } from './support.ts';
 
 test("a stream's state and a load's step travel as the parameters of an empty statement", () => {

@@ -1,5 +1,6 @@
 """pyrqlite, unchanged, against a follower: argv has host, port, user and password."""
 
+import contextlib
 import os
 import sys
 from datetime import datetime
@@ -9,8 +10,8 @@ import pyrqlite.dbapi2 as dbapi
 host, port, user, password = sys.argv[1:5]
 
 
-def connect(secret, **options):
-    return dbapi.connect(scheme="https", host=host, port=int(port), user=user, password=secret, **options)
+def connect(secret):
+    return dbapi.connect(scheme="https", host=host, port=int(port), user=user, password=secret)
 
 
 def rows(sql, parameters=None):
@@ -49,11 +50,13 @@ assert rows("SELECT typeof(data), data FROM py_one WHERE id = 1") == [("blob", e
 
 moment = datetime(2026, 3, 1, 10, 0, 0)
 cursor.execute("UPDATE py_one SET at = ? WHERE id = 1", (moment,))
-for options in ({}, {"detect_types": 1}):
-    try:
-        print("AT", options, [tuple(r) for r in connect(password, **options).cursor().execute("SELECT at FROM py_one WHERE id = 1").fetchall()])
-    except Exception as e:
-        print("AT", options, repr(e))
+if "COMPAT_RQLITE" in os.environ:
+    assert rows("SELECT at FROM py_one WHERE id = 1") == [(moment,)]
+else:
+    # The client's converter needs the form that rqlite gives a time.
+    with contextlib.suppress(ValueError):
+        sys.exit(f"no longer needs compat.rqlite: {rows('SELECT at FROM py_one WHERE id = 1')}")
+    assert rows("SELECT at || '' FROM py_one WHERE id = 1") == [(str(moment),)]
 
 for n in (-(2**63), 2**63 - 1):
     cursor.execute("UPDATE py_one SET n = ? WHERE id = 1", (n,))

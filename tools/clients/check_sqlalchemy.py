@@ -4,7 +4,7 @@ import os
 import sys
 from datetime import datetime
 
-from sqlalchemy import TIMESTAMP, BigInteger, Column, Date, DateTime, Integer, LargeBinary, MetaData, String, Table
+from sqlalchemy import TIMESTAMP, BigInteger, Column, DateTime, Integer, LargeBinary, MetaData, String, Table
 from sqlalchemy import create_engine, delete, exc, func, insert, select, text, update
 from sqlalchemy.engine import URL
 
@@ -65,17 +65,15 @@ with engine.connect() as connection:
     connection.rollback()
     assert connection.execute(select(func.count()).select_from(people)).scalar() == 4
 
-times = Table("alchemy_times", MetaData(), Column("stamp", TIMESTAMP), Column("at", DateTime), Column("day", Date))
+times = Table("alchemy_times", MetaData(), Column("stamp", TIMESTAMP), Column("at", DateTime))
 moment = datetime(2026, 3, 1, 10, 0, 0, 250000)
-with engine.begin() as connection:
+# pyrqlite converts a TIMESTAMP itself, from the form that rqlite gives it.
+with create_engine(url, connect_args={"scheme": "https"}, native_datetime=True).begin() as connection:
     times.drop(connection, checkfirst=True)
     times.create(connection)
-    connection.execute(insert(times).values(stamp=moment, at=moment, day=moment.date()))
-    for c in times.c:
-        try:
-            print("AT", c, connection.execute(select(c)).all())
-        except Exception as e:
-            print("AT", c, repr(e))
+    connection.execute(insert(times).values(stamp=moment, at=moment))
+    column = times.c.stamp if "COMPAT_RQLITE" in os.environ else times.c.at
+    assert connection.execute(select(column)).scalar() == moment
 
 # A user with a list of tables.
 clerk = url.set(username="clerk", password=os.environ["CLERK_PASSWORD"])

@@ -14,7 +14,7 @@ import { registerOpenApi } from './openapi/document.ts';
 import { Authenticator, type AuthOptions, recheckAccess } from './plugins/auth.ts';
 import { dropInvalidContentType, registerBodyParser } from './plugins/bodies.ts';
 import { createState, type Services } from './plugins/context.ts';
-import { handleClientError, registerErrorHandler } from './plugins/errors.ts';
+import { handleClientError, registerErrorHandler, stoppingError } from './plugins/errors.ts';
 import { registerResponseHooks } from './plugins/responses.ts';
 import { registerSchemas } from './plugins/schemas.ts';
 import { checkCrossSite, checkTarget, type KnownHosts } from './plugins/security.ts';
@@ -79,8 +79,7 @@ const registerChecks = async (app: FastifyInstance, options: AppOptions): Promis
   app.addHook('onRequest', (request, reply, done) => {
     request.state = createState(request);
     reply.headers(securityHeaders);
-    if (app.services.listener.phase === 'refusing')
-      throw new CodedError('shutting_down', 'This node is stopping and takes no new requests');
+    if (app.services.listener.phase === 'refusing') throw stoppingError();
     if (checkTarget(reply, options.hosts) === 'preflight') reply.code(204).send();
     else callBack(() => checkRequest(request), done);
   });

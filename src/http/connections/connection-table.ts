@@ -132,11 +132,15 @@ export class ConnectionTable {
     const revoked = this.#all().filter(
       ({ latestLogin }) => latestLogin !== undefined && isLoginRevoked(latestLogin, reload),
     );
-    for (const { socket, onRevoked } of revoked) {
-      if (onRevoked === undefined) socket.destroy();
-      else onRevoked();
-    }
+    for (const { socket } of revoked) this.revoke(socket);
     return revoked.length;
+  }
+
+  /** Closes a connection whose credential is no longer valid. */
+  revoke(tlsSocket: Socket): void {
+    const onRevoked = this.find(tlsSocket)?.onRevoked;
+    if (onRevoked === undefined) tlsSocket.destroy();
+    else onRevoked();
   }
 
   closeAll(): void {

@@ -99,7 +99,7 @@ const formatState = (state: IdleState): string => {
   return hasWritten ? `initial:${rowid}:${changes}:${total}` : 'initial';
 };
 
-/** Never throws. For a malformed text no field is set, which `Stream.resume` treats as expired. */
+/** Never throws. For any other text, such as a handle, no field is set, which means expired. */
 export const parseBaton = (text: string): Baton => {
   if (text.startsWith(transactionPrefix))
     return { transaction: transactionFrom(text.slice(transactionPrefix.length)) };

@@ -1,8 +1,8 @@
 // Parses the SQL of one request and binds its arguments, within the limits on a request's size.
 
 import { statementsMax } from '#base/limits.ts';
+import { Pace, type Sliced } from '#base/sliced.ts';
 import type { Value } from '#protocol/command.ts';
-import { Pace, type Sliced } from '#protocol/sliced.ts';
 import { type BoundStep, sqlOf } from './batch-plan.ts';
 import { disablesForeignKeys, refuseUnusedSetting } from './closing.ts';
 import type { DataClient } from './data-client.ts';

@@ -4,7 +4,7 @@
 // docs/reference/libsql.md.
 
 import * as Type from 'typebox';
-import { parseMessage } from '#base/json/schema.ts';
+import { CodedError } from '#base/errors.ts';
 import { count } from '#base/json/shapes.ts';
 import { validated } from '#http/plugins/schemas.ts';
 import { type AttemptFields, keySchema, markSchema } from './repeatable.ts';
@@ -44,8 +44,13 @@ export const clientMessageFrom = (message: Buffer): ClientMessage | undefined =>
   const lineEnd = message.indexOf(newline);
   const headBytes = lineEnd < 0 ? message.length : lineEnd;
   if (headBytes > headBytesMax) return undefined;
-  const head = parseMessage(envelope, message.toString('utf8', 0, headBytes));
-  return head && { head, body: message.subarray(headBytes + 1) };
+  try {
+    const head = validated(envelope, JSON.parse(message.toString('utf8', 0, headBytes)));
+    return { head, body: message.subarray(headBytes + 1) };
+  } catch (error) {
+    if (error instanceof SyntaxError || error instanceof CodedError) return undefined;
+    throw error;
+  }
 };
 
 /** @throws CodedError `bad_request` */

@@ -5,13 +5,14 @@
 import type { WebSocket } from '@fastify/websocket';
 import type { FastifyRequest } from 'fastify';
 import { CodedError } from '#base/errors.ts';
+import type { Sliced } from '#base/sliced.ts';
 import { BoundedSocket, closeCodes } from '#http/connections/bounded-socket.ts';
 import { idleConnectionMs, requestOverheadBytes } from '#http/limits.ts';
 import { type Charge, noCharge, noMemoryError } from '#http/memory-account.ts';
 import { callerOf, recheckAccess } from '#http/plugins/auth.ts';
+import { stoppingError } from '#http/plugins/errors.ts';
 import { parseJsonBody, validated } from '#http/plugins/schemas.ts';
 import { inSlices } from '#http/time-slices.ts';
-import type { Sliced } from '#protocol/sliced.ts';
 import {
   attemptFieldsFrom,
   type ClientMessage,
@@ -32,10 +33,6 @@ import { type CallContext, SocketCall } from './socket-call.ts';
 const callBytesMin = 2 * requestOverheadBytes;
 
 const loginEnded = 'The credential has expired or was revoked';
-
-/** The refusal of new work by a node that is stopping. */
-export const stoppingError = (): CodedError =>
-  new CodedError('shutting_down', 'This node is stopping and takes no new requests');
 
 export class CallSocket {
   readonly #request: FastifyRequest;
@@ -76,17 +73,17 @@ export class CallSocket {
       return this.#socket.close(closeCodes.protocolError, 'The ids of calls must ascend');
     this.#lastId = id;
     const call = new SocketCall(this.#context, id, charge ?? noCharge);
-    this.#calls.set(id, call);
+    // A client without a login could otherwise keep its socket open, by sending call after call.
+    if (!this.#hasLoginEnded) this.#calls.set(id, call);
     try {
-      // A refusal must not keep the socket open, or a client that floods it could do so for good.
-      if (this.#hasLoginEnded) this.#calls.delete(id);
-      this.#requireAccess();
+      if (this.#hasLoginEnded) throw new CodedError('unauthenticated', loginEnded);
       const admitted = charge?.admit(Math.max(text.length, callBytesMin)) ?? false;
       // A COMMIT must reach its stream without a pause, in which the socket's end could come first.
       if (admitted !== true && !(await admitted)) throw noMemoryError();
       const parsing = inSlices(this.#request.state.user, this.#parse(message));
       const pipeline = parsing instanceof Promise ? await parsing : parsing;
-      this.#requirePhase(id, pipeline);
+      this.#requireAccess();
+      this.#requirePhase(pipeline);
       await serveRepeatable(call, attemptFieldsFrom(message), pipeline);
     } catch (error) {
       await call.fail(error, false);
@@ -98,12 +95,13 @@ export class CallSocket {
   }
 
   *#parse({ body }: ClientMessage): Sliced<Pipeline> {
-    return yield* pipelineFrom(validated(repeatableBody, yield* parseJsonBody(this.#request, body)));
+    return yield* pipelineFrom(
+      validated(repeatableBody, yield* parseJsonBody(this.#request, body)),
+    );
   }
 
   /** Does for a call what the hooks do for a request. @throws CodedError */
   #requireAccess(): void {
-    if (this.#hasLoginEnded) throw new CodedError('unauthenticated', loginEnded);
     try {
       recheckAccess(this.#request);
     } catch (error) {
@@ -113,13 +111,12 @@ export class CallSocket {
   }
 
   /** A draining node serves only the transactions that it has begun. @throws CodedError */
-  #requirePhase(id: number, { baton }: Pipeline): void {
+  #requirePhase({ baton }: Pipeline): void {
     const { phase } = this.#request.server.services.listener;
     if (phase === 'serving') return;
     this.#retireIfStopping();
     const continues = baton !== null && this.#streams.has(streamBatonOf(baton));
     if (phase === 'notice' || (continues && phase !== 'refusing')) return;
-    this.#calls.delete(id);
     throw stoppingError();
   }
 

@@ -3,8 +3,8 @@
 // `closesNext` says that the client closes the stream after a request, with no SQL in between. A
 // script can then run as one write, and a pragma at the end of the request would have no effect.
 
+import type { Sliced } from '#base/sliced.ts';
 import { isChange, type Role, unusedSettingRefusal, unusedSettings } from '#db/sql/unused-state.ts';
-import type { Sliced } from '#protocol/sliced.ts';
 import { initialPragmas } from './batons.ts';
 import type { DataClient } from './data-client.ts';
 import { Failure, type StreamRequest } from './messages.ts';

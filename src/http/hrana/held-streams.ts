@@ -22,7 +22,7 @@ export class HeldStreams {
   readonly #charge: Charge;
   /** Serves the streams between calls, so that they keep nothing of their last call in memory. */
   readonly #client: DataClient;
-  /** It makes the handles of two sockets differ. It is no secret: they are never looked up. */
+  /** It makes the handles of two sockets differ. It is no secret: each works only here. */
   readonly #prefix = `h${randomBytes(9).toString('base64url')}`;
   /** By handle, the one that has been idle longest first. */
   readonly #held = new Map<string, HeldStream>();
@@ -53,11 +53,18 @@ export class HeldStreams {
     if (oldest !== undefined) this.drop(oldest);
     const bytes = requestOverheadBytes + 2 * stream.storedLength;
     stream.servedBy(this.#client);
-    if (!this.#charge.keep(bytes)) return this.#rollBack(stream);
+    if (!this.#charge.keep(bytes)) {
+      this.#rollBack(stream);
+      return;
+    }
     // If a stream expired before its transaction, the client would not learn why that has ended.
     const idleMs = Math.max(transactionTotalMs, stream.transactionStatus.total_ms ?? 0);
     const expiryMs = this.#request.server.services.nowMs() + idleMs;
     this.#held.set(handle, { stream, bytes, expiryMs });
+  }
+
+  has(handle: string): boolean {
+    return this.#held.has(handle);
   }
 
   /** Uses up a handle. */

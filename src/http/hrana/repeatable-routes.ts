@@ -9,10 +9,10 @@ import { CodedError } from '#base/errors.ts';
 import { andThen } from '#base/io/awaitable.ts';
 import { closedObject } from '#base/json/shapes.ts';
 import { empty } from '#http/openapi/schemas.ts';
-import { prepareError } from '#http/plugins/errors.ts';
+import { prepareError, stoppingError } from '#http/plugins/errors.ts';
 import { inSlices } from '#http/time-slices.ts';
 import { callSocketPath, callSubprotocol } from './call-messages.ts';
-import { CallSocket, stoppingError } from './call-socket.ts';
+import { CallSocket } from './call-socket.ts';
 import {
   currentMark,
   keySchema,
@@ -23,7 +23,7 @@ import {
   repeatableBody,
   serveRepeatable,
 } from './repeatable.ts';
-import { config, failed, HttpExchange, pipelineResults, sendJson } from './serve.ts';
+import { config, failed, HttpExchange, pipelineResults, type Sending, sendJson } from './serve.ts';
 
 const wholeNumber = (description: string) =>
   Type.Optional(Type.String({ description, title: 'a whole number', pattern: '^[0-9]{1,16}$' }));
@@ -71,7 +71,7 @@ export const repeatableRoutes: FastifyPluginAsyncTypebox = async (app) => {
     new RepeatableRequest(reply).fail(error, false),
   );
 
-  app.post('/v3/repeatable', { config, schema }, async (request, reply) => {
+  app.post('/v3/repeatable', { config, schema }, (request, reply) => {
     const { body, headers: sent, state } = request;
     const fields = {
       key: sent['idempotency-key'],
@@ -80,10 +80,9 @@ export const repeatableRoutes: FastifyPluginAsyncTypebox = async (app) => {
       number: numberFrom(sent['stockade-attempt']),
       timeoutMs: numberFrom(sent['stockade-timeout-ms']),
     };
-    await andThen(inSlices(state.user, pipelineFrom(body)), (pipeline) =>
+    return andThen(inSlices(state.user, pipelineFrom(body)), (pipeline) =>
       serveRepeatable(new RepeatableRequest(reply), fields, pipeline),
     );
-    return reply;
   });
 
   app.route({
@@ -118,12 +117,12 @@ class RepeatableRequest extends HttpExchange implements RepeatableExchange {
     return this.request.state.startedMs;
   }
 
-  override send(text: string): FastifyReply {
+  override send(text: string): Sending {
     addMark(this.reply, currentMark(this.request));
     return super.send(text);
   }
 
-  override sendInParts(pieces: AsyncGenerator<string>): Promise<void> {
+  override sendInParts(pieces: AsyncIterable<string>): Promise<void> {
     addMark(this.reply, currentMark(this.request));
     return super.sendInParts(pieces);
   }
@@ -133,7 +132,7 @@ class RepeatableRequest extends HttpExchange implements RepeatableExchange {
     if (this.reply.sent) this.reply.raw.destroy();
   }
 
-  fail(error: unknown, mayBeApplied: boolean, mark?: string): FastifyReply {
+  fail(error: unknown, mayBeApplied: boolean, mark?: string): Sending {
     const { reply } = this;
     const { status, body } = refusalOf(error, mayBeApplied, () => prepareError(reply, error));
     addMark(reply, mark);

@@ -1,24 +1,19 @@
-// `/v3/repeatable`: a pipeline that a client may send again whenever it has no response. Each write
-// is applied once (attempt.ts). A transaction is never replayed: its COMMIT is looked up.
-//
-// It is a route of its own, because a server that ignored the headers would write twice.
-// See "Repeating requests" in docs/reference/libsql.md.
+// A pipeline that a client may send again whenever it has no response. Each write is applied once
+// (attempt.ts). A transaction is never replayed: its COMMIT is looked up. Both transports serve it
+// here (repeatable-routes.ts). See "Repeating requests" in docs/reference/libsql.md.
 
-import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
-import type { FastifyReply, FastifyRequest } from 'fastify';
+import type { FastifyRequest } from 'fastify';
 import * as Type from 'typebox';
 import { CodedError } from '#base/errors.ts';
-import { andThen } from '#base/io/awaitable.ts';
-import { closedObject } from '#base/json/shapes.ts';
+import { type Awaitable, andThen } from '#base/io/awaitable.ts';
+import { atOnce, type Sliced } from '#base/sliced.ts';
+import type { ErrorResponse } from '#http/error-response.ts';
 import { callerOf } from '#http/plugins/auth.ts';
-import { prepareError } from '#http/plugins/errors.ts';
 import { isDenial } from '#http/service/caller.ts';
-import { inSlices } from '#http/time-slices.ts';
 import { isTransactionId } from '#protocol/command.ts';
 import { formatMark, markPattern } from '#protocol/mark.ts';
-import { atOnce } from '#protocol/sliced.ts';
 import { Attempt, DeadlineMissed, Interrupted, isTransient, OutcomeUnknown } from './attempt.ts';
-import { type Baton, formatBaton, parseBaton } from './batons.ts';
+import { type Baton, formatBaton, type IdleState, parseBaton } from './batons.ts';
 import {
   Failure,
   pipelineBody,
@@ -28,68 +23,72 @@ import {
 } from './messages.ts';
 import type { Pieces } from './response-body.ts';
 import { emptyOutput, renderResult } from './results.ts';
-import {
-  batonMembers,
-  config,
-  failed,
-  pipelineResults,
-  sendFailure,
-  sendJson,
-  serve,
-} from './serve.ts';
+import { batonMembers, type Exchange, renderFailure, type Sending, serve } from './serve.ts';
 import { splitSql } from './sql-text.ts';
 import { ExpiredBaton, type Stream } from './stream.ts';
 
-const wholeNumber = (description: string) =>
-  Type.Optional(Type.String({ description, title: 'a whole number', pattern: '^[0-9]{1,16}$' }));
-
-const headers = Type.Object({
-  'idempotency-key': Type.String({
-    description: 'The same for all attempts at one request.',
-    // The number of each write is appended.
-    title: 'one header of 1 to 100 printable characters without spaces',
-    pattern: '^[!-~]{1,100}$',
-  }),
-  'stockade-mark': Type.Optional(
-    Type.String({
-      description: 'From a response that preceded the first attempt. A write needs it.',
-      title: 'the header Stockade-Mark of a response',
-      pattern: markPattern.source,
-    }),
-  ),
-  'stockade-repeat': Type.Optional(
-    Type.Enum(['1'], { description: 'An earlier attempt may have run.' }),
-  ),
-  'stockade-attempt': wholeNumber('Counts the attempts with this key, from 1.'),
-  'stockade-timeout-ms': wholeNumber("The time until the client's deadline."),
+export const keySchema = Type.String({
+  description: 'The same for all attempts at one request.',
+  // The number of each write is appended.
+  title: 'one header of 1 to 100 printable characters without spaces',
+  pattern: '^[!-~]{1,100}$',
 });
 
-const repeatableBody = Type.Object({
+export const markSchema = Type.String({
+  description: 'From a response that preceded the first attempt. A write needs it.',
+  title: 'the header Stockade-Mark of a response',
+  pattern: markPattern.source,
+});
+
+export const repeatableBody = Type.Object({
   ...pipelineBody.properties,
   guard_replace: Type.Optional(
     Type.Boolean({ description: 'Refuses a REPLACE that could run the action of a foreign key.' }),
   ),
 });
 
-const schema = {
-  summary: 'Runs the requests of a libSQL client so that they can be repeated.',
-  headers,
-  body: repeatableBody,
-  response: {
-    200: closedObject(
-      { ...pipelineResults.properties, state: Type.Optional(Type.String()) },
-      { description: "One result for each request, as in Hrana's specification." },
-    ),
-    default: closedObject(
-      {
-        ...failed.properties,
-        applied: Type.Enum(['no', 'unknown'], { description: 'Concerns only this attempt.' }),
-        retry: Type.Boolean({ description: 'Whether another attempt may succeed.' }),
-      },
-      { description: 'The request failed as a whole. docs/reference/libsql.md has the codes.' },
-    ),
-  },
-};
+/** The headers of a request, or the head of a call. */
+export interface AttemptFields {
+  readonly key: string;
+  readonly mark: string | undefined;
+  readonly isRepeat: boolean;
+  readonly number: number | undefined;
+  readonly timeoutMs: number | undefined;
+}
+
+export interface Pipeline {
+  readonly baton: string | null;
+  readonly requests: readonly StreamRequest[];
+  readonly guardsReplace: boolean;
+}
+
+/** @throws CodedError `bad_request` */
+export function* pipelineFrom(body: Type.Static<typeof repeatableBody>): Sliced<Pipeline> {
+  const requests = yield* requestsFrom(body.requests);
+  return { baton: body.baton ?? null, requests, guardsReplace: body.guard_replace === true };
+}
+
+/** An exchange whose responses have the current mark, and which can fail as a whole. */
+export interface RepeatableExchange extends Exchange {
+  readonly startedMs: number;
+  readonly socketSide?: SocketSide;
+  /** Called when the attempt fails, although a part of its body may have been sent. */
+  breakOff(): void;
+  /** Sends the `refusalOf` an error. */
+  fail(error: unknown, mayBeApplied: boolean, mark?: string): Sending;
+}
+
+/** What a socket adds to a call: it keeps transactions (held-streams.ts), and ends them with it. */
+export interface SocketSide {
+  take(handle: string): Stream | undefined;
+  drop(handle: string): void;
+  /** Returns the handle for the next call. */
+  hold(stream: Stream): string;
+  /** Rolls back the stream's transaction as soon as the client leaves. */
+  watch(stream: Stream): void;
+  /** Lets the call run to its end even then. */
+  outliveClient(): void;
+}
 
 const transactionClosed = new Failure(
   'TRANSACTION_CLOSED',
@@ -101,35 +100,32 @@ const writerBusy = new Failure(
   "database is locked: other work held the writer until shortly before the call's deadline",
 );
 
-/** Serves `/v3/repeatable`. Its errors are `{ message, code, error, applied, retry }`. */
-export const repeatableRoute: FastifyPluginAsyncTypebox = async (app) => {
-  app.setErrorHandler(async (error, _request, reply) => sendError(reply, error, false));
-
-  app.post('/v3/repeatable', { config, schema }, async (request, reply) => {
-    const { body, headers: sent, state } = request;
-    const requests = await inSlices(state.user, requestsFrom(body.requests));
-    const sentBaton = body.baton ?? null;
-    const start = startingStateFrom(sentBaton);
-    const baton = sentBaton === null || start !== null ? undefined : continuationFrom(sentBaton);
-    const isRepeat = sent['stockade-repeat'] !== undefined;
-    const attempt = new Attempt({
-      key: sent['idempotency-key'],
-      mark: sent['stockade-mark'],
-      isRepeat,
-      number: numberFrom(sent['stockade-attempt']) || undefined,
-      remainingWaitMs: countdownOf(request, numberFrom(sent['stockade-timeout-ms'])),
-      hasBaton: baton !== undefined,
-      closes: closesStream(requests),
-    });
-    try {
-      requireLog(request);
-      if (baton === undefined) return await run(reply, attempt, requests, start, start !== null);
-      return await (isRepeat ? repeatWithBaton : continueStream)(reply, attempt, requests, baton);
-    } catch (error) {
-      addMark(reply);
-      return sendError(reply, attempt.stoppedBy ?? error, attempt.mayBeApplied);
-    }
+/** Runs one attempt, and sends its response. @throws CodedError `bad_request`, before anything */
+export const serveRepeatable = async (
+  exchange: RepeatableExchange,
+  { key, mark, isRepeat, number, timeoutMs }: AttemptFields,
+  pipeline: Pipeline,
+): Promise<void> => {
+  const start = startingStateFrom(pipeline.baton);
+  const baton =
+    pipeline.baton === null || start !== null ? undefined : continuationFrom(pipeline.baton);
+  const attempt = new Attempt({
+    key,
+    mark,
+    isRepeat,
+    number: number ? Math.min(number, numberMax) : undefined,
+    remainingWaitMs: timeoutMs === undefined ? undefined : countdownOf(exchange, timeoutMs),
+    hasBaton: baton !== undefined,
+    closes: closesStream(pipeline.requests),
   });
+  try {
+    requireLog(exchange.request);
+    if (baton === undefined) await run(exchange, attempt, pipeline, start, start !== null);
+    else await (isRepeat ? repeatWithBaton : continueStream)(exchange, attempt, pipeline, baton);
+  } catch (error) {
+    const { stoppedBy = error, mayBeApplied } = attempt;
+    await exchange.fail(stoppedBy, mayBeApplied, currentMark(exchange.request));
+  }
 };
 
 /** @throws CodedError `not_ready` */
@@ -139,75 +135,75 @@ const requireLog = ({ server }: FastifyRequest): void => {
 };
 
 /** The numbers travel between nodes in 32 bits, which as milliseconds are 49 days. */
-const numberFrom = (header: string | undefined): number | undefined =>
-  header === undefined ? undefined : Math.min(Number(header), 2 ** 32 - 1);
+const numberMax = 2 ** 32 - 1;
 
 /** The last third of a client's time, up to this, is for the write itself and its response. */
 const reserveMsMax = 1000;
 
 /** Returns a function for `AttemptOptions.remainingWaitMs`. */
-const countdownOf = ({ server, state }: FastifyRequest, timeoutMs: number | undefined) => {
-  if (timeoutMs === undefined) return undefined;
-  const endMs = state.startedMs + timeoutMs - Math.min(timeoutMs / 3, reserveMsMax);
-  return () => endMs - server.services.nowMs();
+const countdownOf = ({ request, startedMs }: RepeatableExchange, timeoutMs: number) => {
+  const { nowMs } = request.server.services;
+  const endMs = startedMs + Math.min(timeoutMs, numberMax) - Math.min(timeoutMs / 3, reserveMsMax);
+  return () => endMs - nowMs();
 };
 
-const addMark = (reply: FastifyReply): void => {
-  const { history, commitIndex } = reply.server.services.backend.view;
-  if (history !== '') reply.header('stockade-mark', formatMark(history, commitIndex));
+/** Undefined while the node has no log. */
+export const currentMark = ({ server }: FastifyRequest): string | undefined => {
+  const { history, commitIndex } = server.services.backend.view;
+  return history === '' ? undefined : formatMark(history, commitIndex);
 };
 
-/** @param mayBeApplied whether the attempt may have written before it failed */
-const sendError = (reply: FastifyReply, error: unknown, mayBeApplied: boolean): FastifyReply => {
-  if (error instanceof OutcomeUnknown) {
-    const failure = new Failure('OUTCOME_UNKNOWN', error.message);
-    return sendFailure(reply.code(500), failure, { applied: 'unknown', retry: false });
-  }
-  if (error instanceof DeadlineMissed) {
-    const applied = mayBeApplied ? 'unknown' : 'no';
-    return sendFailure(reply.code(503), writerBusy, { applied, retry: false });
-  }
-  if (error instanceof ExpiredBaton && !mayBeApplied)
-    return sendFailure(reply.code(409), transactionClosed, { applied: 'no', retry: false });
-  const response = prepareError(reply, error);
-  const isUnknown = mayBeApplied || response.applied !== 'no';
-  return sendFailure(reply, requestFailure(response), {
-    applied: isUnknown ? 'unknown' : 'no',
-    retry: isUnknown || error instanceof Interrupted || isTransient(response.code),
+/**
+ * The response to an attempt that fails as a whole.
+ *
+ * @param mayBeApplied whether the attempt may have written before it failed
+ * @param report logs and counts an error that is not one of this route's outcomes
+ */
+export const refusalOf = (
+  error: unknown,
+  mayBeApplied: boolean,
+  report: () => ErrorResponse,
+): { readonly status: number; readonly body: string } => {
+  const refusal = (status: number, failure: Failure, isUnknown: boolean, retry = false) => ({
+    status,
+    body: renderFailure(failure, { applied: isUnknown ? 'unknown' : 'no', retry }),
   });
+  if (error instanceof OutcomeUnknown)
+    return refusal(500, new Failure('OUTCOME_UNKNOWN', error.message), true);
+  if (error instanceof DeadlineMissed) return refusal(503, writerBusy, mayBeApplied);
+  if (error instanceof ExpiredBaton && !mayBeApplied) return refusal(409, transactionClosed, false);
+  const response = report();
+  const isUnknown = mayBeApplied || response.applied !== 'no';
+  const retry = isUnknown || error instanceof Interrupted || isTransient(response.code);
+  return refusal(response.status, requestFailure(response), isUnknown, retry);
 };
 
 /** Runs the pipeline. @throws what stopped the attempt; as `serve` */
 const run = (
-  reply: FastifyReply,
+  exchange: RepeatableExchange,
   attempt: Attempt,
-  requests: readonly StreamRequest[],
-  baton: string | null,
+  { requests, guardsReplace }: Pipeline,
+  baton: string | Stream | null,
   reportsState: boolean,
 ): Promise<void> => {
-  const mayBeExpired = baton !== null && endingOf(requests) === 'rollback';
-  const guardsReplace = (reply.request.body as Type.Static<typeof repeatableBody>).guard_replace;
-  const opening = { baton, mayBeExpired, attempt, guardsReplace: guardsReplace === true };
+  const mayBeExpired = typeof baton === 'string' && endingOf(requests) === 'rollback';
   const checked = (text: string): string => {
-    if (attempt.stoppedBy !== undefined) {
-      // A large response has already begun with status 200. Only a broken connection can still
-      // tell the client that the attempt has failed.
-      if (reply.sent) reply.raw.destroy();
-      throw attempt.stoppedBy;
-    }
-    if (!reply.sent) addMark(reply);
-    return text;
+    if (attempt.stoppedBy === undefined) return text;
+    exchange.breakOff();
+    throw attempt.stoppedBy;
   };
-  async function* allChecked(pieces: Pieces): AsyncGenerator<string> {
-    for await (const piece of pieces) yield checked(piece);
-  }
-  return serve(reply, opening, (interpreter, stream) =>
-    andThen(
-      interpreter.runPipeline(requests, () => suspend(reply, stream, reportsState)),
-      (body) => (typeof body === 'string' ? checked(body) : allChecked(body)),
-    ),
-  );
+  return serve(exchange, { baton, mayBeExpired, attempt, guardsReplace }, (interpreter, stream) => {
+    exchange.socketSide?.watch(stream);
+    return andThen(
+      interpreter.runPipeline(requests, () => suspend(exchange, stream, reportsState)),
+      (body) => (typeof body === 'string' ? checked(body) : allChecked(body, checked)),
+    );
+  });
 };
+
+async function* allChecked(pieces: Pieces, checked: (text: string) => string) {
+  for await (const piece of pieces) yield checked(piece);
+}
 
 /**
  * A baton of this route: `r~HISTORY~TRANSACTION~BATON`. A lookup needs the first two, even if the
@@ -218,31 +214,45 @@ interface Continuation {
   readonly history: string;
   /** Undefined unless the stream holds the writer. */
   readonly transactionId: string | undefined;
-  /** See batons.ts. */
+  /** See batons.ts and held-streams.ts. */
   readonly streamBaton: string;
   readonly reportsState: boolean;
 }
 
 /** Returns the members of the response that follow its results. */
-const suspend = async (reply: FastifyReply, stream: Stream, reportsState: boolean) => {
-  const baton = await stream.suspend();
-  if (baton === null) return batonMembers(null);
-  const { history } = reply.server.services.backend.view;
-  const prefix = reportsState ? 'rs' : 'r';
-  const id = stream.writerTransactionId ?? '';
-  const members = batonMembers(`${prefix}~${history}~${id}~${formatBaton(baton)}`);
-  return reportsState ? members + stateMember(baton) : members;
+const suspend = (
+  { request, socketSide }: RepeatableExchange,
+  stream: Stream,
+  reportsState: boolean,
+): Awaitable<string> => {
+  const membersOf = (streamBaton: string, state: IdleState | undefined): string => {
+    const { history } = request.server.services.backend.view;
+    const prefix = reportsState ? 'rs' : 'r';
+    const id = stream.writerTransactionId ?? '';
+    const members = batonMembers(`${prefix}~${history}~${id}~${streamBaton}`);
+    if (!reportsState || state === undefined) return members;
+    return `${members},"state":${JSON.stringify(formatBaton({ state }))}`;
+  };
+  if (socketSide !== undefined && !stream.isAutocommit && stream.closedError === undefined) {
+    // The stream may have come from a baton, which the leader has yet to accept.
+    return andThen(stream.checkBaton(), () => {
+      const state = reportsState && stream.holdsWriter ? stream.idleState : undefined;
+      return membersOf(socketSide.hold(stream), state && afterTransaction(state));
+    });
+  }
+  return andThen(stream.suspend(), (baton) =>
+    baton === null ? batonMembers(null) : membersOf(formatBaton(baton), idleStateOf(baton)),
+  );
 };
 
 /** The pragmas and counters that the stream has outside a transaction, or will have after it. */
-const stateMember = ({ state, transaction }: Baton): string => {
-  const afterTransaction = transaction && {
-    ...transaction,
-    pragmas: transaction.pragmas.filter((name) => name !== 'defer_foreign_keys'),
-  };
-  const idle = state ?? afterTransaction;
-  return idle === undefined ? '' : `,"state":${JSON.stringify(formatBaton({ state: idle }))}`;
-};
+const idleStateOf = ({ state, transaction }: Baton): IdleState | undefined =>
+  state ?? (transaction && afterTransaction(transaction));
+
+const afterTransaction = ({ pragmas, counters }: IdleState): IdleState => ({
+  pragmas: pragmas.filter((name) => name !== 'defer_foreign_keys'),
+  counters,
+});
 
 /**
  * `s~STATE` begins a new stream with the pragmas and counters of an earlier one. The text has all
@@ -265,6 +275,9 @@ const continuationFrom = (baton: string): Continuation => {
   const hint = 'Continue a stream on the route on which it began.';
   throw new CodedError('bad_request', 'The baton is not from this route', { hint });
 };
+
+/** The part of a baton that a socket may know as a handle. */
+export const streamBatonOf = (baton: string): string => baton.split('~', 4)[3] ?? '';
 
 const closesStream = (requests: readonly StreamRequest[]): boolean =>
   requests.some(({ type }) => type === 'close');
@@ -289,33 +302,42 @@ const endingOf = (requests: readonly StreamRequest[]): 'commit' | 'rollback' | u
 
 /** Serves the first attempt at a request with a baton. */
 const continueStream = async (
-  reply: FastifyReply,
+  exchange: RepeatableExchange,
   attempt: Attempt,
-  requests: readonly StreamRequest[],
+  pipeline: Pipeline,
   baton: Continuation,
 ): Promise<void> => {
+  const { socketSide } = exchange;
+  const isCommit = endingOf(pipeline.requests) === 'commit';
+  if (isCommit) socketSide?.outliveClient();
+  const stream = socketSide?.take(baton.streamBaton) ?? baton.streamBaton;
   try {
-    return await run(reply, attempt, requests, baton.streamBaton, baton.reportsState);
+    return await run(exchange, attempt, pipeline, stream, baton.reportsState);
   } catch (error) {
     if (!(error instanceof ExpiredBaton) || attempt.mayBeApplied) throw error;
     // The baton is unknown or used. A proxy may have sent this request twice, so treat it as a
     // repeat. Roll back first: the lookup of a repeat commits a transaction that is still open, and
     // a used baton must not commit.
-    if (endingOf(requests) === 'commit') await rollBack(reply.request, baton);
-    return repeatWithBaton(reply, attempt, requests, baton);
+    if (isCommit) await rollBack(exchange, baton.transactionId);
+    return repeatWithBaton(exchange, attempt, pipeline, baton);
   }
 };
 
 /** Serves a repeat of a request with a baton. It needs no state of the stream, and runs no SQL. */
 const repeatWithBaton = async (
-  reply: FastifyReply,
+  exchange: RepeatableExchange,
   attempt: Attempt,
-  requests: readonly StreamRequest[],
+  { requests }: Pipeline,
   baton: Continuation,
 ): Promise<void> => {
   const ending = endingOf(requests);
-  if (ending === 'commit') await commitOrLookUp(reply.request, attempt, baton);
-  else abandon(reply.request, baton);
+  try {
+    if (ending === 'commit') await commitOrLookUp(exchange, attempt, baton);
+    else abandonTransaction(exchange, baton.transactionId);
+  } finally {
+    // The socket still has the stream if the first attempt never arrived.
+    exchange.socketSide?.drop(baton.streamBaton);
+  }
   if (!closesStream(requests)) throw new ExpiredBaton();
   if (ending === undefined) throw new OutcomeUnknown('its COMMIT was not sent by itself');
   const results = requests.map(({ type }) => {
@@ -323,8 +345,7 @@ const repeatWithBaton = async (
     const mode = type === 'get_autocommit' ? ',"is_autocommit":true' : '';
     return `{"type":"ok","response":{"type":"${type}"${fields}${mode}}}`;
   });
-  addMark(reply);
-  return sendJson(reply, `{"results":[${results.join()}],${batonMembers(null)}}`);
+  await exchange.send(`{"results":[${results.join()}],${batonMembers(null)}}`);
 };
 
 /**
@@ -333,14 +354,14 @@ const repeatWithBaton = async (
  * @throws ExpiredBaton if it never will be; OutcomeUnknown; Interrupted
  */
 const commitOrLookUp = async (
-  request: FastifyRequest,
+  exchange: Exchange,
   attempt: Attempt,
   { history, transactionId }: Continuation,
 ): Promise<void> => {
   if (transactionId === undefined) throw new ExpiredBaton();
-  const { data, backend } = request.server.services;
+  const { data, backend } = exchange.request.server.services;
   try {
-    await data.run(callerOf(request), { kind: 'transaction-commit', transactionId });
+    await data.run(callerOfExchange(exchange), { kind: 'transaction-commit', transactionId });
   } catch (error) {
     if (!(error instanceof CodedError)) throw error;
     const { code, message, details } = error;
@@ -357,17 +378,20 @@ const commitOrLookUp = async (
 };
 
 /** Resolves when the transaction is not open. @throws CodedError */
-const rollBack = async (request: FastifyRequest, { transactionId }: Continuation) => {
+const rollBack = async (exchange: Exchange, transactionId: string | undefined) => {
   if (transactionId === undefined) return;
-  const { data } = request.server.services;
+  const { data } = exchange.request.server.services;
   try {
-    await data.run(callerOf(request), { kind: 'transaction-rollback', transactionId });
+    await data.run(callerOfExchange(exchange), { kind: 'transaction-rollback', transactionId });
   } catch (error) {
     if (!(error instanceof CodedError) || error.code !== 'transaction_ended') throw error;
   }
 };
 
 /** Frees the writer without waiting. If that fails, the transaction ends when its time is up. */
-const abandon = (request: FastifyRequest, baton: Continuation): void => {
-  rollBack(request, baton).catch(() => undefined);
+export const abandonTransaction = (exchange: Exchange, transactionId: string | undefined): void => {
+  rollBack(exchange, transactionId).catch(() => undefined);
 };
+
+const callerOfExchange = ({ request, requestId, charge, connection }: Exchange) =>
+  callerOf(request, requestId, charge, connection);

@@ -8,12 +8,12 @@ import { isErrorCode } from '#base/errors.ts';
 import { andThen } from '#base/io/awaitable.ts';
 import { closedObject, count } from '#base/json/shapes.ts';
 import { firstChunkBytes } from '#base/limits.ts';
+import type { Sliced } from '#base/sliced.ts';
 import { statusOf } from '#http/error-response.ts';
 import { empty } from '#http/openapi/schemas.ts';
 import { prepareError } from '#http/plugins/errors.ts';
 import { querySchema } from '#http/query-parameters.ts';
 import { inSlices } from '#http/time-slices.ts';
-import type { Sliced } from '#protocol/sliced.ts';
 import { type Baton, formatBaton } from './batons.ts';
 import { isFinalRollback } from './closing.ts';
 import type { Interpreter } from './interpreter.ts';
@@ -34,6 +34,7 @@ import {
   batonMembers,
   config,
   failed,
+  HttpExchange,
   pipelineResults,
   sendFailure,
   serve,
@@ -123,7 +124,7 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
     app.post(`${version}/pipeline`, { config, schema: pipelineSchema }, ({ body }, reply) =>
       andThen(converted(reply, requestsFrom(body.requests)), (requests) => {
         const opening = { baton: body.baton ?? null, mayBeExpired: isFinalRollback(requests) };
-        return serve(reply, opening, (interpreter, stream) =>
+        return serve(new HttpExchange(reply), opening, (interpreter, stream) =>
           interpreter.runPipeline(requests, () => andThen(stream.suspend(), membersOf)),
         );
       }),
@@ -138,7 +139,7 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
     const { baton = null } = body;
     const requests = await converted(reply, requestsFrom(body.requests));
     const opening = { baton, mayBeExpired: false, defaults: 'cluster' } as const;
-    return serve(reply, opening, (interpreter, stream) =>
+    return serve(new HttpExchange(reply), opening, (interpreter, stream) =>
       interpreter.runPipeline(requests, async () => {
         const status = JSON.stringify(stream.transactionStatus);
         return `"transaction":${status},${membersOf(await stream.suspend())}`;
@@ -149,7 +150,7 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.post('/v3/cursor', { config, schema: cursorSchema }, async ({ body }, reply) => {
     const { baton = null } = body;
     const steps = await converted(reply, stepsFrom(body.batch));
-    return serve(reply, { baton, mayBeExpired: false }, (interpreter, stream) =>
+    return serve(new HttpExchange(reply), { baton, mayBeExpired: false }, (interpreter, stream) =>
       cursorLines(stream, interpreter, steps),
     );
   });
@@ -214,7 +215,7 @@ class FailedRequest extends Error {
 
 /** Version 1 has a stream for each request, and reports a failure by its status. */
 const serveVersion1 = (reply: FastifyReply, request: StreamRequest): Promise<void> =>
-  serve(reply, { baton: null, mayBeExpired: false }, (interpreter, stream) =>
+  serve(new HttpExchange(reply), { baton: null, mayBeExpired: false }, (interpreter, stream) =>
     interpreter.runAlone(request, (failure) => {
       if (failure !== undefined) throw new FailedRequest(failure);
       return stream.close();

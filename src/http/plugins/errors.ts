@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { CodedError } from '#base/errors.ts';
 import { headerBytesMax, headersMax } from '#base/limits.ts';
 import {
   type ErrorResponse,
@@ -23,6 +24,10 @@ export class HttpError extends Error {
     this.response = response;
   }
 }
+
+/** The refusal of new work by a node that is stopping. */
+export const stoppingError = (): CodedError =>
+  new CodedError('shutting_down', 'This node is stopping and takes no new requests');
 
 export const registerErrorHandler = (app: FastifyInstance): void => {
   app.setErrorHandler(async (error, request, reply) => {

@@ -159,6 +159,10 @@ export class LocalBackend implements Backend {
     this.#local.startClock();
   }
 
+  get transactionResults(): LeaderTransactions['resultCounts'] {
+    return this.#transactions.resultCounts;
+  }
+
   /** Leaves only what the database knows of transactions, as another leader would have. */
   forgetTransactions(): void {
     this.#transactions = new LeaderTransactions(this.#local.writes, cryptoRandom, {

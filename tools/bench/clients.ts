@@ -1,6 +1,6 @@
-// Measures our clients for JavaScript and Python, beside those of another commit, `@libsql/client`
-// alone, and psycopg. Each has a process of its own, which gets its jobs as lines of JSON. They
-// take turns, so that a machine whose speed drifts affects all of them alike.
+// Measures a bare client, ours for JavaScript and Python, and `@libsql/client` alone, beside
+// another commit and PostgreSQL. Each has a process of its own, which gets its jobs as lines of
+// JSON. They take short turns, so that a machine whose speed drifts affects all of them alike.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -10,11 +10,14 @@ import { installPython, python, run } from '#test/clients/python/python.ts';
 import { clients, install } from '#test/orms/install.ts';
 import { type Build, medianRatio } from './application.ts';
 import { type BenchCluster, servers } from './clusters.ts';
+import { cpuMicrosecondsByKind, cpuMicrosecondsOf } from './process-tree.ts';
 import { median } from './timing.ts';
 
 export interface ClientOptions {
   readonly seconds: number;
   readonly rounds: number;
+  /** Seconds of each workload for each client, before any is measured. */
+  readonly warmUp: number;
   readonly only: string;
   readonly postgres?: string;
 }
@@ -38,6 +41,9 @@ interface Job {
 interface Run {
   readonly ms: number;
   readonly cpuMs: number;
+  readonly count: number;
+  /** For all calls: of the leader's `processKinds`, and then of the followers. */
+  readonly serverMicroseconds: readonly number[];
 }
 
 interface Subject {
@@ -45,8 +51,8 @@ interface Subject {
   readonly measure: (job: Job, seconds: number) => Promise<Run>;
 }
 
-/** The medians of one subject. `ratio` is the time of the first subject divided by this one's. */
-interface Figures extends Run {
+/** Of one subject, for one call. `ratio` says how many times as fast the first subject is. */
+interface Figures extends Omit<Run, 'count'> {
   readonly ratio: number;
 }
 
@@ -66,6 +72,15 @@ const javascriptJobs: readonly Job[] = [
   { name: '`tx.batch()` of 10,000 inserts', workload: 'tx.batch' },
 ];
 
+const statementJobs: readonly Job[] = [
+  { name: 'A read by key, 16 at once', workload: 'read', loops: 16 },
+  { name: 'A read by key', workload: 'read' },
+  { name: 'An insert, 16 at once', workload: 'insert', loops: 16 },
+  { name: 'An insert', workload: 'insert' },
+  { name: 'A TPC-B transaction', workload: 'tpcb' },
+  { name: 'A TPC-B transaction, 8 at once', workload: 'tpcb', loops: 8 },
+];
+
 const pythonJobs: readonly Job[] = [
   { name: 'A read by key', workload: 'read' },
   { name: 'A transaction of five statements', workload: 'transaction' },
@@ -76,33 +91,57 @@ const pythonJobs: readonly Job[] = [
 
 const psycopg = 'psycopg[binary]==3.3.11';
 
-/** Yields a table for each language. The first of `deployments` is compared with the others. */
+/** Yields a table for each client. The first of `deployments` is compared with the others. */
 export async function* compareClients(
   deployments: readonly Deployment[],
   options: ClientOptions,
 ): AsyncGenerator<Comparison> {
   for (const [language, allJobs, startSubjects] of [
+    ['Bare client', statementJobs, startBare],
+    ['Stock client over HTTPS', statementJobs, startStock('https')],
+    ['Stock client over wss', statementJobs, startStock('wss')],
     ['JavaScript', javascriptJobs, startJavascript],
     ['Python', pythonJobs, startPython],
   ] as const) {
     const jobs = allJobs.filter(({ name }) => `${language}: ${name}`.match(options.only));
     if (jobs.length === 0) continue;
+    if (language !== 'Python') await install(clients);
     const subjects = await startSubjects(deployments, options);
     const names = subjects.map(({ name }) => name);
     yield { language, subjects: names, rows: measureJobs(subjects, jobs, options) };
   }
 }
 
-const startJavascript = async (deployments: readonly Deployment[]): Promise<Subject[]> => {
-  await install(clients);
-  const command = [process.execPath, join(clients, 'rates.mjs')];
-  const [own = assert.fail()] = deployments;
-  const alone = [...command, urlOf(await own.cluster.leaderPort())];
-  return Promise.all([
-    ...deployments.map((one) => startSubject(one.build.name, command, one)),
-    startSubject('`@libsql/client` alone', alone, own),
-  ]);
+const rates = [process.execPath, join(clients, 'rates.mjs')];
+
+const startAtLeader = async (name: string, client: string, scheme: string, one: Deployment) => {
+  const url = `${scheme}://127.0.0.1:${await one.cluster.leaderPort()}`;
+  return startSubject(name, [...rates, client, url], one);
 };
+
+const startConnections = (deployments: readonly Deployment[]): Promise<Subject[]> =>
+  Promise.all(
+    deployments.map((one) =>
+      startSubject(`\`connection()\` of ${one.build.name}`, [...rates, 'connection'], one),
+    ),
+  );
+
+// Each client replaces the tables, so those of one cluster start one after another.
+const startBare = async (deployments: readonly Deployment[], { postgres }: ClientOptions) => [
+  await startAtLeader('Bare client', 'bare', 'wss', deployments[0] ?? assert.fail()),
+  ...(await startConnections(deployments.slice(-1))),
+  ...(postgres === undefined
+    ? []
+    : [await startSubject('PostgreSQL', [...rates, 'postgres'], postgres)]),
+];
+
+const startStock = (scheme: string) => (deployments: readonly Deployment[]) =>
+  Promise.all(deployments.map((one) => startAtLeader(one.build.name, 'stock', scheme, one)));
+
+const startJavascript = async (deployments: readonly Deployment[]): Promise<Subject[]> => [
+  ...(await startConnections(deployments)),
+  await startAtLeader('`@libsql/client` alone', 'stock', 'https', deployments[0] ?? assert.fail()),
+];
 
 const startPython = async (deployments: readonly Deployment[], { postgres }: ClientOptions) => {
   await installPython();
@@ -136,38 +175,61 @@ const startSubject = async (
   const child = spawn(program, args, { env, stdio: ['pipe', 'pipe', 'inherit'] });
   servers.push(child);
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
-  const nextRun = async (): Promise<Run> =>
+  const nextRun = async (): Promise<Omit<Run, 'serverMicroseconds'>> =>
     JSON.parse((await lines.next()).value ?? assert.fail(`The client of ${name} has exited`));
   await nextRun();
+  const serverTimes = isPostgres ? () => [] : await serverClockOf(database.cluster);
   const measure = async (job: Job, seconds: number): Promise<Run> => {
+    const before = serverTimes();
     child.stdin.write(`${JSON.stringify({ ...job, seconds })}\n`);
     const result = await nextRun();
     if (!isPostgres) await database.cluster.settle();
-    return result;
+    const serverMicroseconds = serverTimes().map((time, at) => time - (before[at] ?? 0));
+    return { ...result, serverMicroseconds };
   };
   return { name, measure };
 };
 
-/** Yields the figures of each job, in the order of `subjects`. A first round only warms up. */
+/** Returns a function that reads the totals for `Run.serverMicroseconds`. */
+const serverClockOf = async ({ pids, portBase, leaderPort }: BenchCluster) => {
+  const leader = pids[((await leaderPort()) - portBase) / 10] ?? assert.fail();
+  const followers = pids.filter((pid) => pid !== leader);
+  return () => [...cpuMicrosecondsByKind(leader), cpuMicrosecondsOf(followers)];
+};
+
+const sumOf = (values: readonly number[]): number => values.reduce((sum, one) => sum + one, 0);
+
+/** The kernel counts in ticks of 10 ms, which is too coarse for the median of short runs. */
+const serverTimesPerCall = (runs: readonly Run[]): readonly number[] => {
+  const calls = sumOf(runs.map(({ count }) => count));
+  return (runs[0]?.serverMicroseconds ?? []).map(
+    (_, at) => sumOf(runs.map(({ serverMicroseconds }) => serverMicroseconds[at] ?? 0)) / calls,
+  );
+};
+
+/** Yields the figures of each job, in the order of `subjects`. */
 async function* measureJobs(
   subjects: readonly Subject[],
   jobs: readonly Job[],
-  { seconds, rounds }: ClientOptions,
+  { seconds, rounds, warmUp }: ClientOptions,
 ) {
+  // Of the jobs of a workload, that with the most calls at once warms up fastest.
+  const busiest = jobs.toSorted((left, right) => (left.loops ?? 1) - (right.loops ?? 1));
+  for (const job of new Map(busiest.map((one) => [one.workload, one])).values())
+    for (const subject of subjects) await subject.measure(job, warmUp);
   for (const job of jobs) {
     const cells = subjects.map((subject) => ({ subject, runs: [] as Run[] }));
-    for (let round = 0; round <= rounds; round++) {
+    for (let round = 0; round < rounds; round++) {
       // A run pays for what the previous one left, such as a checkpoint, so the order alternates.
-      for (const { subject, runs } of round % 2 === 0 ? cells.toReversed() : cells) {
-        const result = await subject.measure(job, seconds);
-        if (round > 0) runs.push(result);
-      }
+      for (const { subject, runs } of round % 2 === 0 ? cells.toReversed() : cells)
+        runs.push(await subject.measure(job, seconds));
     }
     const timesOf = (runs: readonly Run[] = []) => runs.map(({ ms }) => ms);
     const figures = cells.map(({ runs }) => ({
       ms: median(timesOf(runs)),
       cpuMs: median(runs.map(({ cpuMs }) => cpuMs)),
-      ratio: medianRatio(timesOf(cells[0]?.runs), timesOf(runs)),
+      serverMicroseconds: serverTimesPerCall(runs),
+      ratio: medianRatio(timesOf(runs), timesOf(cells[0]?.runs)),
     }));
     yield { name: job.name, figures };
   }

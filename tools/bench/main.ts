@@ -30,7 +30,7 @@ import { type BenchCluster, startRqlite, startStockade, stopServers } from './cl
 import { type ImportOptions, imports } from './imports.ts';
 import { migrations } from './migrations.ts';
 import { copyWithProbe, type ProbeOptions, takeReports } from './probe.ts';
-import { cpuMicrosecondsOf, memoryMiBOf } from './process-tree.ts';
+import { cpuMicrosecondsOf, memoryMiBOf, processKinds } from './process-tree.ts';
 import { createDatabase, measureRecovery, type RecoveryCost } from './recovery.ts';
 import { median } from './timing.ts';
 import { addUsers } from './users.ts';
@@ -387,15 +387,20 @@ const client = async (options: ClientOptions & Pick<Options, 'commit'>): Promise
   }
   const time = (ms: number) => (ms < 100 ? ms.toPrecision(3) : ms);
   for await (const { language, subjects, rows } of compareClients(deployments, options)) {
-    const headings = subjects.slice(1).flatMap((name) => [`${name} (ms)`, 'Ratio']);
+    const headings = subjects.slice(1).flatMap((name) => [`${name} (ms)`, 'Times as long']);
     printHeadings(language, 'Time (ms)', "Client's CPU (ms)", ...headings);
+    const cpuRows: (string | number)[][] = [];
     for await (const { name, figures } of rows) {
       const cells = figures.flatMap((one, at) => [
         time(one.ms),
         at === 0 ? time(one.cpuMs) : one.ratio.toFixed(2),
       ]);
       printRow(name, ...cells);
+      for (const [at, { cpuMs, serverMicroseconds: server }] of figures.entries())
+        if (server.length > 0) cpuRows.push([`${name}: ${subjects[at]}`, 1000 * cpuMs, ...server]);
     }
+    printHeadings('CPU time of a call (µs)', 'client', ...processKinds, 'followers');
+    for (const cells of cpuRows) printRow(...cells);
   }
 };
 
@@ -437,15 +442,16 @@ program
   .action(application);
 program
   .command('client')
-  .description('the time of a call with our clients for JavaScript and Python, on three nodes')
+  .description('the time of a call with a bare client, the stock one and ours, on three nodes')
   .option('--commit <commit>', "compare with this commit's clients and nodes")
   .option(
     '--postgres <url>',
-    'compare Python with this database, whose tables rates_* are replaced',
+    'compare with this database, whose tables rates* and tpcb_* are replaced',
   )
   .option('--only <regex>', 'run the workloads that match, as in "Python: A read"', '')
-  .option('--seconds <n>', 'length of each run', Number, 3)
-  .option('--rounds <n>', 'runs of each workload, of which the median counts', Number, 5)
+  .option('--seconds <n>', 'length of each run', Number, 0.5)
+  .option('--rounds <n>', 'runs of each workload, of which the median counts', Number, 15)
+  .option('--warm-up <seconds>', 'length of an earlier run of each workload', Number, 10)
   .action(client);
 program
   .command('allocation')

@@ -57,6 +57,20 @@ export const treeOf = (roots: readonly number[]): readonly number[] => {
 export const cpuMicrosecondsOf = (roots: readonly number[]): number =>
   treeOf(roots).reduce((sum, pid) => sum + ticksOf(pid) * microsecondsPerTick, 0);
 
+/** The kinds of process in a node. The others have `stockade-` and their kind as an argument. */
+export const processKinds = ['api-server', 'node', 'writer', 'reader'] as const;
+
+/** The CPU time of one node, in the order of `processKinds`. */
+export const cpuMicrosecondsByKind = (node: number): readonly number[] => {
+  const byKind = Map.groupBy(treeOf([node]), (pid) => {
+    const command = readOr(() => readFileSync(`/proc/${pid}/cmdline`, 'latin1'), '');
+    return processKinds.find((kind) => command.includes(`\0stockade-${kind}`)) ?? 'node';
+  });
+  return processKinds.map((kind) =>
+    (byKind.get(kind) ?? []).reduce((sum, pid) => sum + ticksOf(pid) * microsecondsPerTick, 0),
+  );
+};
+
 /** Context switches by thread, of these processes and their descendants. */
 const switchesByThread = (roots: readonly number[]): ReadonlyMap<string, number> =>
   new Map(

@@ -90,7 +90,7 @@ def run_job(job):
         seconds += time.perf_counter() - start
         cpu_seconds += time.process_time() - start_cpu
         count += 1
-    return {"ms": 1000 * seconds / count, "cpuMs": 1000 * cpu_seconds / count}
+    return {"ms": 1000 * seconds / count, "cpuMs": 1000 * cpu_seconds / count, "count": count}
 
 
 columns = "id INTEGER PRIMARY KEY, name TEXT, price DOUBLE PRECISION"

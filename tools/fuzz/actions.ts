@@ -1,5 +1,6 @@
 // What the attacker does. An action is a small description that fast-check can shrink and
 // print; its megabytes are built only when it is performed.
+import { setTimeout as delay } from 'node:timers/promises';
 import fc from 'fast-check';
 import { unreachable } from '#base/invariant.ts';
 import { bodyBytesMax } from '#base/limits.ts';
@@ -35,6 +36,8 @@ const requestWays = {
   pipeline: (attacker, members) =>
     attacker.post('/v3/pipeline', `{"requests":[{${members}},{"type":"close"}]}`),
   socket: overSocket,
+  call: async (attacker, members) =>
+    (await attacker.connectForCalls()).call(`{"requests":[{${members}},{"type":"close"}]}`),
 } satisfies Record<string, Way>;
 
 const bodyWays = {
@@ -67,6 +70,7 @@ const sqlWays = {
   describe: (attacker, sql) =>
     requestWays.pipeline(attacker, `"type":"describe","sql":${quoted(sql)}`),
   cursor: (attacker, sql) => attacker.post('/v3/cursor', `{${batchOf(sql)}}`),
+  call: (attacker, sql) => requestWays.call(attacker, `"type":"batch",${batchOf(sql)}`),
   'stored text': (attacker, sql) =>
     overSocket(
       attacker,
@@ -78,6 +82,8 @@ const sqlWays = {
 
 const tokenWays = {
   header: (attacker, token) => attacker.post('/db/query', '["SELECT 1"]', { token }),
+  "a call's key": async (attacker, key) =>
+    (await attacker.connectForCalls()).send(`${JSON.stringify({ id: 2, key })}\n{"requests":[]}`),
   hello: (attacker, token) => attacker.connect(token),
   'second hello': async (attacker, jwt) =>
     (await attacker.connect())(JSON.stringify({ type: 'hello', jwt })),
@@ -111,7 +117,32 @@ const posts =
     for (let sent = 0; sent < count; sent++) await attacker.post(path, body, { abandons });
   };
 
+/** Sends the calls at once, and reads no reply. */
+const unreadCalls =
+  (sqlOf: (bytes: number) => string, factor = 1): Hoard =>
+  async (attacker, count, bytes) => {
+    const { socket, call } = await attacker.connectForCalls();
+    socket.pause();
+    const body = `{"requests":[{"type":"batch",${batchOf(sqlOf(bytes))}}]}`;
+    for (let sent = 0; sent < count * factor; sent++) void call(body);
+    // Nothing shows when the node has done what it can without a reader.
+    await delay(unreadCallsMs);
+  };
+
+const unreadCallsMs = 3000;
+
+/** Each stream is in a transaction, so that its socket keeps it. */
+const heldStreams: Hoard = async (attacker, count, bytes) => {
+  const { call } = await attacker.connectForCalls();
+  const store = `{"type":"store_sql","sql_id":1,"sql":"€${' '.repeat(Math.min(bytes, 1e6))}"}`;
+  const body = `{"requests":[${store},{"type":"batch",${batchOf('BEGIN READONLY')}}]}`;
+  for (let sent = 0; sent < count; sent++) await call(body);
+};
+
 const hoards = {
+  'unread replies of calls': unreadCalls((bytes) => largeRow(3 * bytes)),
+  'thousands of unread calls': unreadCalls(() => largeRow(2000), 1000),
+  'streams that a socket holds': heldStreams,
   'cursors without rows': cursors(false, 1),
   'cursors before their row': cursors(true, 1),
   'cursors after their row': cursors(true, 2),
@@ -274,7 +305,7 @@ const features = fc
   .tuple(
     fc.constantFrom(...featureStatements),
     fc.array(fc.constantFrom(...oddValues), { minLength: 4, maxLength: 4 }),
-    fc.constantFrom('execute', 'cursor', 'queue'),
+    fc.constantFrom('execute', 'cursor', 'queue', 'call'),
   )
   .map(([statement, values, way]): Action => {
     const unused = [...values];

@@ -1,5 +1,6 @@
 // The connections of the hostile user. Responses are not parsed, so that the fuzzer stays free to
 // watch the node. They are only searched for signs of an internal error.
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { Agent, request } from 'node:https';
 import type { Socket } from 'node:net';
@@ -34,6 +35,7 @@ interface PostOptions {
 }
 
 const internalError = /"code":"(?:internal|INTERNAL)"/;
+const partOfReply = /^\{"id":\d+\}\n/;
 const excerptBytes = 400;
 
 export class Attacker {
@@ -97,35 +99,53 @@ export class Attacker {
 
   /** Opens a WebSocket and logs in. Returns a function that sends a message and awaits a reply. */
   async connect(token = this.address.token): Promise<(message: string) => Promise<unknown>> {
+    const { send } = await this.#open('/', 'hrana3', {});
+    await send(JSON.stringify({ type: 'hello', jwt: token }));
+    return send;
+  }
+
+  /** Opens a socket for repeatable pipelines. `call` resolves with the start of its reply. */
+  async connectForCalls() {
+    const headers = { authorization: `Bearer ${this.address.token}` };
+    const { socket, send } = await this.#open('/v3/socket', 'stockade1', headers);
+    let id = 0;
+    let mark: string | undefined;
+    const call = (body: string): Promise<string> =>
+      send(`${JSON.stringify({ id: ++id, key: randomUUID(), mark })}\n${body}`);
+    mark = /"mark":"([^"]+)"/.exec(await call('{"requests":[]}'))?.[1];
+    return { socket, send, call };
+  }
+
+  async #open(path: string, subprotocol: string, headers: Record<string, string>) {
     const { port, ca } = this.address;
-    const socket = new WebSocket(`wss://127.0.0.1:${port}`, ['hrana3'], {
+    const socket = new WebSocket(`wss://127.0.0.1:${port}${path}`, [subprotocol], {
       ca,
+      headers,
       maxPayload: 0,
       skipUTF8Validation: true,
       generateMask: (mask) => void mask.fill(0),
     });
     this.#sockets.push(socket);
-    const waiting: (() => void)[] = [];
+    const waiting: ((start: string) => void)[] = [];
     socket.on('error', () => undefined);
     socket.on('message', (message: Buffer) => {
       this.lastOutcome = 'ok';
-      this.#inspect(message);
-      waiting.shift()?.();
+      const start = this.#inspect(message);
+      if (!partOfReply.test(start)) waiting.shift()?.(start);
     });
     socket.on('close', (code) => {
       this.lastOutcome = `closed (${code})`;
       if (code === 1011) this.faults.push('a WebSocket was closed for an internal error');
-      for (const resolve of waiting.splice(0)) resolve();
+      for (const resolve of waiting.splice(0)) resolve('');
     });
     await once(socket, 'open');
-    const send = (message: string): Promise<void> =>
+    const send = (message: string): Promise<string> =>
       new Promise((resolve) => {
-        if (socket.readyState !== socket.OPEN) return resolve();
+        if (socket.readyState !== socket.OPEN) return resolve('');
         waiting.push(resolve);
         socket.send(message);
       });
-    await send(JSON.stringify({ type: 'hello', jwt: token }));
-    return send;
+    return { socket, send };
   }
 
   /** Keeps the connections that `open` makes to one of `portNames`, without credentials. */

@@ -36,6 +36,16 @@ const overSocket =
   (token, edge) =>
     requestHead('GET /', '', upgradeHeaders) + (token && hello(token)) + frames(edge);
 
+/** The handshake logs in, so an anonymous client's frames follow a refusal. */
+const overCallSocket =
+  (frameOf: (id: number) => string): Framing =>
+  (token) =>
+    requestHead('GET /v3/socket', token, `${upgradeHeaders}Sec-WebSocket-Protocol: stockade1\r\n`) +
+    Array.from({ length: 1000 }, (_, at) => frameOf(at + 1)).join('');
+
+const smallCall = (id: number): string =>
+  frame('text', `{"id":${id},"key":"k"}\n{"requests":[{"type":"execute","stmt":{"sql":"SELECT 1"}}]}`);
+
 /** The default of ws. */
 const fragmentsMax = 16 * 1024;
 const smallRequest = '{"type":"request","request_id":1,"request":{"type":"close_sql","sql_id":1}}';
@@ -66,6 +76,11 @@ export const framings = {
     ),
   'empty messages': overSocket(() => frame('text').repeat(5000)),
   'small messages': overSocket(() => frame('text', smallRequest).repeat(1000)),
+  'small calls': overCallSocket(smallCall),
+  'malformed calls': overCallSocket((id) => frame('text', `{"id":${id}}`)),
+  'abandoned calls': overCallSocket(
+    (id) => smallCall(id) + frame('text', `{"id":${id},"abandon":true}`),
+  ),
   pings: overSocket(() => frame('ping').repeat(5000)),
   pongs: overSocket(() => frame('pong').repeat(5000)),
   'frames around a wrong hello': overSocket(

@@ -26,6 +26,7 @@ import type { Cluster } from '#test/harness/cluster.ts';
 import { readFileIfExists, removeDirectory } from '#test/harness/files.ts';
 import { sendRequest } from '#test/harness/request.ts';
 import { eventually, timeoutMs } from '#test/harness/wait.ts';
+import { CallClient } from '#test/http/hrana/call-client.ts';
 import { batch, execute } from '#test/http/hrana/client.ts';
 import { closeStream, openStream, SocketClient } from '#test/http/hrana/socket-client.ts';
 import { OidcIssuer } from '#test/security/auth/oidc-issuer.ts';
@@ -40,6 +41,8 @@ interface Way {
   /** All that it needs. The tests withdraw the last one. */
   readonly perms: readonly string[];
   readonly onlyReads?: true;
+  /** What it posts are calls on one new WebSocket. */
+  readonly usesCalls?: true;
   /** Runs the statements to their end, and returns what the server said. */
   readonly run: (post: Post, statements: readonly string[], send: Send) => Promise<string>;
 }
@@ -162,6 +165,15 @@ const ways: readonly Way[] = [
   },
   { name: 'repeatable-execute', perms: writer, run: pipeline(executeEach, repeatablePath) },
   { name: 'repeatable-transaction', perms: transactor, run: repeatableTransaction },
+  {
+    name: 'call-read',
+    perms: ['query'],
+    onlyReads: true,
+    usesCalls: true,
+    run: pipeline(executeEach),
+  },
+  { name: 'call-execute', perms: writer, usesCalls: true, run: pipeline(executeEach) },
+  { name: 'call-transaction', perms: transactor, usesCalls: true, run: repeatableTransaction },
   {
     name: 'libsql-cursor',
     perms: writer,
@@ -387,7 +399,7 @@ const run = (
   statements: readonly string[],
   credential: 'basic' | 'bearer' = 'bearer',
 ): Promise<string> =>
-  way.run(
+  (way.usesCalls ? runCalls(way, at, user[credential]) : way.run)(
     async (path, body) => {
       const response = await cluster
         .request(at, path, {
@@ -412,6 +424,20 @@ const run = (
     statements,
     (requests) => sendOnSocket(at, user, requests),
   );
+
+/** Replaces the `post` of a way. The text of a refused handshake stands for that of a call. */
+const runCalls =
+  (way: Way, at: number, authorization: string): Way['run'] =>
+  async (_post, statements, send) => {
+    const { port } = new URL(cluster.file.nodes[at]?.url ?? '');
+    const options = { ca: readFileSync(cluster.file.ca), headers: { authorization } };
+    const client = new CallClient(Number(port), options);
+    const opened = await client.opened;
+    if (opened !== 'open') return opened;
+    const post: Post = async (_path, body) =>
+      (await client.send({ key: randomUUID(), mark }, JSON.stringify(body))).text;
+    return way.run(post, statements, send).finally(() => client.socket.close());
+  };
 
 const sendOnSocket = async (at: number, user: TestUser, requests: readonly object[]) => {
   const { port } = new URL(cluster.file.nodes[at]?.url ?? '');

@@ -1,5 +1,6 @@
 // A minimal client of the socket for repeatable pipelines, for tests.
 import type { Socket } from 'node:net';
+import { text } from 'node:stream/consumers';
 import { type ClientOptions, WebSocket } from 'ws';
 import type { Post } from './repeatable-client.ts';
 
@@ -14,7 +15,7 @@ const numberFrom = (header: string | undefined) => (header === undefined ? heade
 
 export class CallClient {
   readonly socket: WebSocket;
-  /** The close code and reason, or the error of a failed handshake. */
+  /** The close code and reason, or the status and body of a refused handshake. */
   readonly closed: Promise<string>;
   /** Resolves to `open`, or as `closed`. */
   readonly opened: Promise<string>;
@@ -30,6 +31,9 @@ export class CallClient {
     this.socket = socket;
     this.retired = retired.promise;
     this.closed = new Promise((resolve) => {
+      socket.on('unexpected-response', (_request, response) =>
+        resolve(text(response).then((body) => `${response.statusCode} ${body}`, String)),
+      );
       socket.on('error', ({ message }) => resolve(message));
       socket.on('close', (code, reason) => resolve(`${code} ${reason.toString()}`.trim()));
     });

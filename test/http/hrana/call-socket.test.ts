@@ -70,7 +70,7 @@ test('WS-01 WS-02 the handshake needs the subprotocol and a login, which a page 
   const { server, connect, db } = await open(context);
   assert.equal(db.socket.protocol, 'stockade1');
   const statusOf = async (options: ClientOptions, protocols?: string[]) =>
-    (await connect(options, protocols).opened).replace('Unexpected server response: ', '');
+    (await connect(options, protocols).opened).split(' ')[0];
   const headers = { authorization: ada.basic };
   assert.equal(await statusOf({ headers }, ['hrana3', 'stockade1']), 'open');
   assert.equal(await statusOf({ headers }, ['hrana3']), '400');
@@ -139,15 +139,17 @@ test("another user's socket can neither continue nor end a transaction", async (
   const { db, logIn, ids } = await open(context);
   const { post } = await logIn(bob);
   const baton = await begin(db.post, 1);
-  assert.equal(await codes(commit(baton).first(post)), transactionClosed);
-  assert.equal(await codes(commit(baton).repeat(post)), transactionClosed);
-  assert.equal(await codes(commit(baton).first(db.post)), 'ok ok');
-  assert.equal(await ids(), '1');
+  // A lookup is an entry of the log, so it waits for the writer.
+  const foreign = [commit(baton).first(post), commit(baton).repeat(post)];
+  assert.equal(await codes(step(baton, insert(2)).first(post)), transactionClosed);
+  const next = await step(baton, insert(3)).first(db.post);
+  assert.equal(await codes(commit(next.baton).first(db.post)), 'ok ok');
+  for (const answer of foreign) assert.equal(await codes(answer), transactionClosed);
+  assert.equal(await ids(), '1,3');
 });
 
-// The writer's clock stands still, so only a rollback can let the next write run.
 test('the end of a socket, or of one call, frees the writer', async (context) => {
-  const { db, logIn, write, ids } = await open(context);
+  const { server, db, logIn, write, ids } = await open(context);
   const endings: ((client: CallClient) => void)[] = [
     ({ socket }) => socket.terminate(),
     ({ raw }) => raw.end(),
@@ -164,10 +166,11 @@ test('the end of a socket, or of one call, frees the writer', async (context) =>
     assert.equal(await codes(write(insert(at)).first(db.post)), 'ok ok');
   }
   assert.equal(await ids(), '0,1,2,3,4');
+  assert.equal(server.backend.transactionResults.rolled_back, endings.length);
 });
 
 test('an abandoned BEGIN or step gets no reply and rolls back, and the socket goes on', async (context) => {
-  const { db, write, ids } = await open(context);
+  const { server, db, write, ids } = await open(context);
   const baton = await begin(db.post, 1);
   void new Call([beginWith(insert(2))], { staysOpen: true }).first(db.post);
   db.abandon();
@@ -179,6 +182,7 @@ test('an abandoned BEGIN or step gets no reply and rolls back, and the socket go
   assert.equal(await codes(write(insert(4)).first(db.post)), 'ok ok');
   assert.equal(await ids(), '4');
   assert.ok(!db.arrivals.includes(abandoned));
+  assert.equal(server.backend.transactionResults.expired, 0);
 });
 
 test('a COMMIT that has arrived goes on, although its socket ends or it is abandoned', async (context) => {
@@ -200,11 +204,8 @@ test('a transaction that its client has forgotten expires', async (context) => {
   const { db, logIn, write, skippedMs } = await open(context);
   const { post } = await logIn();
   const baton = await begin(post, 1);
-  const waiting = write(insert(1)).first(db.post);
-  await read(db.post);
   skippedMs.now = 121_000;
-  await waiting;
-  await eventually('a write runs', async () => /^(ok|SQLITE_CONS)/.test(await codes(write(insert(1)).first(db.post))));
+  assert.equal(await codes(write(insert(1)).first(db.post)), 'ok ok');
   assert.equal(await codes(commit(baton).first(post)), transactionClosed);
 });
 
@@ -270,7 +271,7 @@ test('WS-04 a malformed call fails alone, and a message without a new ID closes 
 });
 
 for (const cause of ['expired', 'revoked']) {
-  test(`WS-03 after its token has ${cause}, a socket answers each call, and then closes`, async (context) => {
+  test(`WS-03 after its token is ${cause}, a socket answers each call, and then closes`, async (context) => {
     const { server, db, logIn, write, ids, skippedMs } = await open(context);
     const [client, idle] = [await logIn(bob), await logIn(bob)];
     const baton = await begin(db.post, 1);

@@ -1,19 +1,33 @@
-// Measures @libsql/client alone, at the URL in its argument, or with the stockadedb-client in
-// CLIENT_SOURCES. tools/bench/clients.ts sends the jobs.
+// Measures one client, which its first argument names. tools/bench/clients.ts sends the jobs.
 import { createInterface } from 'node:readline';
-import { createClient } from '@libsql/client';
+import { connectBare } from '../../../tools/bench/bare-client.ts';
+import { connectLibsql, connectPostgres } from './drivers.mjs';
+import { drawTransaction, setupOf, statement } from './tpcb-statements.mjs';
 
-const [leaderUrl] = process.argv.slice(2);
+const [client, url] = process.argv.slice(2);
 const { DATABASE_URLS: urls, DATABASE_TOKEN: token, DATABASE_CA: ca } = process.env;
 const concurrency = 64;
-const { connection } = await import(`${process.env.CLIENT_SOURCES}/javascript/src/connection.ts`);
-const db = createClient(
-  leaderUrl
-    ? { url: leaderUrl, authToken: token, concurrency }
-    : connection({ urls, token, ca, concurrency }),
-);
-await db.executeMultiple(`CREATE TABLE IF NOT EXISTS rates (id INTEGER PRIMARY KEY, n INT);
-  INSERT OR IGNORE INTO rates VALUES (1, 0)`);
+const accounts = 100_000;
+
+const clients = {
+  connection: async () => {
+    const { connection } = await import(`${process.env.CLIENT_SOURCES}/javascript/src/connection.ts`);
+    return connectLibsql(connection({ urls, token, ca, concurrency }));
+  },
+  stock: () => connectLibsql({ url, authToken: token, concurrency }),
+  bare: () => connectBare(url, token),
+  postgres: () => connectPostgres(process.env.POSTGRES_URL),
+};
+const db = await clients[client]();
+
+const key = client === 'postgres' ? 'BIGSERIAL' : 'INTEGER';
+const setup = [
+  'DROP TABLE IF EXISTS rates',
+  `CREATE TABLE rates (id ${key} PRIMARY KEY, n INT)`,
+  'INSERT INTO rates (n) VALUES (0)',
+  ...setupOf(accounts),
+];
+for (const sql of setup) await db.execute(statement(sql));
 
 const read = { sql: 'SELECT * FROM rates WHERE id = ?', args: [1] };
 const insert = { sql: 'INSERT INTO rates (n) VALUES (?)', args: [1] };
@@ -21,17 +35,10 @@ const inserts = Array.from({ length: 10_000 }, (_, at) => ({ ...insert, args: [a
 const workloads = {
   read: () => db.execute(read),
   insert: () => db.execute(insert),
-  transaction: async () => {
-    const tx = await db.transaction();
-    for (const statement of [read, insert, insert]) await tx.execute(statement);
-    await tx.commit();
-  },
-  'db.batch': () => db.batch(inserts, 'write'),
-  'tx.batch': async () => {
-    const tx = await db.transaction();
-    await tx.batch(inserts);
-    await tx.commit();
-  },
+  transaction: () => db.transaction([read, insert, insert]),
+  tpcb: () => db.transaction(drawTransaction(accounts, 'statements')),
+  'db.batch': () => db.batch(inserts),
+  'tx.batch': () => db.batchInTransaction(inserts),
 };
 
 const runJob = async ({ workload, loops = 1, seconds }) => {
@@ -43,7 +50,7 @@ const runJob = async ({ workload, loops = 1, seconds }) => {
   };
   await Promise.all(Array.from({ length: loops }, loop));
   const { user, system } = process.cpuUsage(startCpu);
-  return { ms: (performance.now() - startMs) / count, cpuMs: (user + system) / 1000 / count };
+  return { ms: (performance.now() - startMs) / count, cpuMs: (user + system) / 1000 / count, count };
 };
 
 process.stdout.write('{}\n');

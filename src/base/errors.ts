@@ -104,6 +104,10 @@ export class CodedError extends Error {
 export const messageOf = (error: unknown): string =>
   error instanceof Error ? error.message : String(error);
 
+/** The message of an error as a client gets it, with its hint. */
+export const fullMessageOf = ({ message, details: { hint } }: CodedError): string =>
+  hint === undefined ? message : `${message}. ${hint}`;
+
 /** Returns a CodedError as it is, and gives any other error this code. */
 export const toCodedError = (error: unknown, code: ErrorCode = 'internal'): CodedError =>
   error instanceof CodedError ? error : new CodedError(code, messageOf(error), { cause: error });

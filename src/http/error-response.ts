@@ -1,5 +1,11 @@
 // Error responses: the mapping from error codes to HTTP statuses, and the JSON body.
-import { type Applied, CodedError, type ErrorCode, type ErrorDetails } from '#base/errors.ts';
+import {
+  type Applied,
+  CodedError,
+  type ErrorCode,
+  type ErrorDetails,
+  fullMessageOf,
+} from '#base/errors.ts';
 import { unreachable } from '#base/invariant.ts';
 import { retryAfterSeconds } from './limits.ts';
 
@@ -131,10 +137,9 @@ export const errorResponseFrom = (error: unknown): ErrorResponse => {
       'Internal server error; search the log of the node for the request id',
     );
   }
-  const { hint, applied, retryAfterSeconds: seconds, statement } = error.details;
-  const message = hint === undefined ? error.message : `${error.message}. ${hint}`;
+  const { applied, retryAfterSeconds: seconds, statement } = error.details;
   return {
-    ...errorResponse(error.code, message, applied, seconds),
+    ...errorResponse(error.code, fullMessageOf(error), applied, seconds),
     ...(statement && { statement }),
   };
 };

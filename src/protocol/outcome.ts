@@ -40,6 +40,15 @@ export const resultTooLargePrefix = 'result too large: ';
 export const repeatedRollbackError =
   'the request failed when it was first sent; nothing was applied';
 
+/**
+ * SQLite's message, which is the error of a request whose commit a deferred foreign key has failed,
+ * and ends the refusal of such a COMMIT. Neither has a place for SQLite's code between nodes.
+ */
+export const foreignKeyMessage = 'FOREIGN KEY constraint failed';
+
+export const isForeignKeyFailure = (message: string): boolean =>
+  message.endsWith(foreignKeyMessage);
+
 /** The outcome of a request without statements, such as a barrier. */
 export const noResults: Outcome = {
   kind: 'results',

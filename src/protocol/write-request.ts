@@ -72,6 +72,16 @@ export const refused = (code: ErrorCode, message: string): WriteRefusal => ({
   applied: 'no',
 });
 
+/** The message of a refusal whose outcome is unknown. Peers exchange it, so it must not change. */
+export const withDoubt = (
+  reason: string,
+  subject: 'it is' | 'a write was' | 'the write was',
+): string => `${reason}; whether ${subject} applied is not known`;
+
+/** Undoes `withDoubt`, for a caller who knows more about the outcome. */
+export const withoutDoubt = (message: string): string =>
+  message.replace(/; whether [a-z ]{1,20} applied is not known$/, '');
+
 export const notLeader = refused('not_leader', 'this node is not the leader');
 
 /** Translates a refusal of the Raft core into an API error. */

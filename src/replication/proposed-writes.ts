@@ -8,6 +8,7 @@ import {
   refused,
   type WriteRefusal,
   type WriteReply,
+  withDoubt,
 } from '#protocol/write-request.ts';
 
 /** The outcome of an entry that was applied from the log. */
@@ -30,12 +31,12 @@ const entryReplaced = refused('leadership_lost', 'another leader took over; noth
 
 const outcomeUnknown: WriteRefusal = {
   ...entryReplaced,
-  message: 'another leader took over; whether the write was applied is not known',
+  message: withDoubt('another leader took over', 'the write was'),
   applied: 'unknown',
 };
 
 const timedOut: WriteRefusal = {
-  ...refused('timeout', 'the request timed out; whether it is applied is not known'),
+  ...refused('timeout', withDoubt('the request timed out', 'it is')),
   applied: 'unknown',
 };
 

@@ -11,6 +11,19 @@ export const andThen = <Value, Result>(
 ): Result | Promise<Awaited<Result>> =>
   value instanceof Promise ? (value.then(step) as Promise<Awaited<Result>>) : step(value);
 
+/** Like `catch`, for work that may throw as well as reject. */
+export const orElse = <Value>(
+  work: () => Awaitable<Value>,
+  recover: (error: unknown) => Awaitable<Value>,
+): Awaitable<Value> => {
+  try {
+    const value = work();
+    return value instanceof Promise ? value.catch(recover) : value;
+  } catch (error) {
+    return recover(error);
+  }
+};
+
 /** Calls `step` for each item, after the call before it has ended. */
 export const inOrder = <Item>(
   items: readonly Item[],

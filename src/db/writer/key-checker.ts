@@ -4,6 +4,7 @@
 import type { ParsedStatement } from '#db/sql/statement-text.ts';
 import { columnChangeOf } from '#db/sqlite/alter-column.ts';
 import type { SqlError } from '#db/sqlite/connection.ts';
+import { foreignKeyMessage } from '#protocol/outcome.ts';
 import type { KeyEnforcement } from './foreign-keys.ts';
 import type { StatementRunner } from './statement-runner.ts';
 
@@ -12,7 +13,7 @@ export const keysConflict = 'keys-conflict';
 
 export const foreignKeyError: SqlError = {
   code: 'SQLITE_CONSTRAINT_FOREIGNKEY',
-  message: 'FOREIGN KEY constraint failed',
+  message: foreignKeyMessage,
 };
 
 export interface KeyCheckerOptions {

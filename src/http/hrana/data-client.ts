@@ -2,43 +2,31 @@
 // as to /db/request, and forwards them to the leader.
 
 import type { FastifyRequest } from 'fastify';
-import type { ErrorCode } from '#base/errors.ts';
+import { type CodedError, type ErrorCode, fullMessageOf } from '#base/errors.ts';
 import type { Awaitable } from '#base/io/awaitable.ts';
-import { errorResponseFrom } from '#http/error-response.ts';
 import type { Charge } from '#http/memory-account.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import type { Caller } from '#http/service/caller.ts';
 import {
   type DataRequest,
-  type DataResult,
   defaultOptions,
+  type ReplyTo,
   type RequestOptions,
+  type RestOfResult,
 } from '#http/service/data-request.ts';
 import type { FailureCode } from '#http/service/statement-counts.ts';
 import { inSlices, nextSlice, sliceMs } from '#http/time-slices.ts';
 import type { Holder } from '#protocol/forward.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import { bufferOf } from '#protocol/protobuf.ts';
 import type { Sliced } from '#protocol/sliced.ts';
 import { sqlFailureCodeOf } from '#protocol/statement-cost.ts';
-import { refused, type WriteRefusal } from '#protocol/write-request.ts';
+import { refused, type WriteRefusal, withoutDoubt } from '#protocol/write-request.ts';
 import { libsqlFreshnessMs } from '#security/auth/user-limits.ts';
 import type { Attempt } from './attempt.ts';
 import { Failure } from './messages.ts';
 
-/**
- * The data service's answer. For SQL, `json` is the input of `decodeOutputs`, and includes the
- * errors of single statements. `error` concerns the request as a whole, and is usually empty.
- */
-export type DataReply =
-  | {
-      readonly kind: 'results';
-      readonly json: Buffer;
-      readonly error: string;
-      /** Set if `json` is a chunk of a large result. See `RestOfResult`. */
-      readonly rest?: { next(): Promise<DataReply>; close(): void };
-    }
-  | WriteRefusal;
+/** The data service's reply to a request of this kind. A stream takes a refusal as a value. */
+export type Answer<Kind extends DataRequest['kind']> = ReplyTo<Kind> | WriteRefusal;
 
 const libsqlCodes: Partial<Record<ErrorCode, string>> = {
   unauthenticated: 'UNAUTHORIZED',
@@ -59,13 +47,9 @@ export const failureOf = ({ code, message, applied }: WriteRefusal): Failure =>
     applied === 'yes' ? `${message}; the write was applied` : message,
   );
 
-const render = renderBits.wanted | renderBits.rows | renderBits.hrana;
+const furtherRows: DataRequest = { kind: 'query', texts: [], statements: [] };
 
-/**
- * Removed from the service's messages, because it could contradict what the stream adds. Whether a
- * step of a transaction ran may be unknown, while it is certain that nothing was committed.
- */
-const outcomeClause = /; whether [a-z ]{1,20} applied is not known$/;
+const render = renderBits.wanted | renderBits.rows | renderBits.hrana;
 
 /**
  * A shorter result needs no reservation. That includes the acknowledgment of a write: if a lack of
@@ -194,7 +178,7 @@ export class DataClient {
 
   /**
    * Call it for text that was sent or dropped. Its memory stays reserved until the next chunk is
-   * requested, because the suspended generators that passed it on still refer to it.
+   * requested, because the suspended functions that passed it on still refer to it.
    */
   release(bytes: number): void {
     this.#spentBytes += bytes;
@@ -206,27 +190,41 @@ export class DataClient {
    * @param hasUserLevel whether the read level that the user has chosen applies, which may let a
    *   follower answer. Leave it off for what may write, or must see the leader's state.
    */
-  send(request: DataRequest, hasUserLevel = false): Promise<DataReply> {
+  send<Kind extends DataRequest['kind']>(
+    request: DataRequest & { readonly kind: Kind },
+    hasUserLevel = false,
+  ): Promise<Answer<Kind>> {
     const prepared = this.attempt?.prepare(request) ?? request;
     if (prepared.kind === 'refused') {
       this.attempt?.note(request, prepared);
       return Promise.resolve(prepared);
     }
     const { data } = this.#request.server.services;
-    return this.#replyOf(request, data.run(this.#caller, prepared, this.#options(hasUserLevel)));
+    const reply = data.run<Kind>(
+      this.#caller,
+      prepared as typeof request,
+      this.#options(hasUserLevel),
+    );
+    return this.#answerOf(request, reply);
+  }
+
+  /** Fetches the next chunk of a query's result. */
+  fetch(rest: RestOfResult): Promise<Answer<'query'>> {
+    return this.#answerOf(furtherRows, rest.next());
   }
 
   #options(hasUserLevel: boolean): RequestOptions {
     const { timeoutMs, forwardedMs, level: requested } = this.#request.state.parameters;
     if (this.#defaults === 'cluster') {
       const level = hasUserLevel ? requested : 'weak';
-      return { ...defaultOptions, render, level, timeoutMs, forwardedMs };
+      return { ...defaultOptions, render, isStream: true, level, timeoutMs, forwardedMs };
     }
     const limits = hasUserLevel ? this.#caller.principal()?.limits : undefined;
     const level = limits?.libsql_read_level ?? 'weak';
     const prefersThisNode = level !== 'weak';
     return {
       render,
+      isStream: true,
       level,
       prefersThisNode,
       freshnessMs: prefersThisNode ? (limits?.libsql_freshness_ms ?? libsqlFreshnessMs) : 0,
@@ -247,23 +245,25 @@ export class DataClient {
     this.#spentBytes = 0;
   }
 
-  async #replyOf(request: DataRequest, result: Promise<DataResult>): Promise<DataReply> {
+  #answerOf<Reply>(request: DataRequest, call: Promise<Reply>): Promise<Reply | WriteRefusal> {
     this.#releaseSpentBytes();
-    try {
-      const { json: bytes, error, rest } = await result;
-      const json = bufferOf(bytes);
-      this.attempt?.note(request, undefined);
-      if (rest === undefined) return { kind: 'results', json, error };
-      const next = () => this.#replyOf(request, rest.next());
-      return { kind: 'results', json, error, rest: { next, close: () => rest.close() } };
-    } catch (error) {
-      const { code, message, applied = 'no' } = errorResponseFrom(error);
-      // A message can quote long names, and stays in memory until the response is sent. Unless it
-      // is charged like a result, a batch of failing statements could exceed the memory budget.
-      const kept = this.reserve(message.length) ? message : message.slice(0, smallResultLength);
-      const refusal = { ...refused(code, kept.replace(outcomeClause, '')), applied };
-      this.attempt?.note(request, refusal);
-      return refusal;
-    }
+    return call.then(
+      (reply) => {
+        this.attempt?.note(request, undefined);
+        return reply;
+      },
+      (error: CodedError) => {
+        const message = fullMessageOf(error);
+        // A message can quote long names, and stays in memory until the response is sent. Unless it
+        // is charged like a result, a batch of failing statements could exceed the memory budget.
+        const kept = this.reserve(message.length) ? message : message.slice(0, smallResultLength);
+        // The doubt could contradict what the stream adds. Whether a step of a transaction ran may
+        // be unknown, while it is certain that nothing was committed.
+        const { code, details } = error;
+        const refusal = { ...refused(code, withoutDoubt(kept)), applied: details.applied ?? 'no' };
+        this.attempt?.note(request, refusal);
+        return refusal;
+      },
+    );
   }
 }

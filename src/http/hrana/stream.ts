@@ -19,10 +19,18 @@ import { findUnsetCounter, mayCallCounters, type UnsetCounter } from '#db/sql/co
 import type { Pragma } from '#db/sql/pragmas.ts';
 import { isChange } from '#db/sql/unused-state.ts';
 import { isDenial, isUnauthorizedSql } from '#http/service/caller.ts';
-import { type SqlRequest, TextTable } from '#http/service/data-request.ts';
+import {
+  type DataResult,
+  type Opened,
+  type RestOfResult,
+  type SqlRequest,
+  TextTable,
+} from '#http/service/data-request.ts';
 import { resultLostCode } from '#http/service/writes.ts';
 import type { Sql, Statement } from '#protocol/command.ts';
 import { type BatonClaim, firstBatonToken, holderOf, newRoutedId } from '#protocol/forward.ts';
+import { foreignKeyMessage, isForeignKeyFailure } from '#protocol/outcome.ts';
+import { bufferOf } from '#protocol/protobuf.ts';
 import { Pace, type Sliced } from '#protocol/sliced.ts';
 import { refused, type WriteRefusal } from '#protocol/write-request.ts';
 import { describeUnknownOutcome } from './attempt.ts';
@@ -44,7 +52,7 @@ import {
   withOriginalColumnNames,
   writtenOf,
 } from './counters.ts';
-import { type DataClient, type DataReply, failureOf } from './data-client.ts';
+import { type Answer, type DataClient, failureOf } from './data-client.ts';
 import { Failure, type JsonOrFailure } from './messages.ts';
 import { decodeOutputs, emptyOutput, type Output, type OutputSink } from './results.ts';
 import {
@@ -106,7 +114,7 @@ export interface TransactionStatus {
   readonly state: 'none' | 'open' | 'ended';
   readonly idle_ms?: number;
   readonly total_ms?: number;
-  readonly block_ms?: number;
+  readonly block_ms?: number | undefined;
 }
 
 type TransactionLimits = Omit<TransactionStatus, 'state'>;
@@ -114,7 +122,7 @@ type TransactionLimits = Omit<TransactionStatus, 'state'>;
 /** The part of a read that one reply holds. */
 interface Chunk {
   readonly outputs: readonly Output[];
-  readonly rest?: Extract<DataReply, { readonly kind: 'results' }>['rest'];
+  readonly rest?: RestOfResult | undefined;
 }
 
 /** A step of a batch that has yet to run. */
@@ -161,7 +169,7 @@ const syntaxError = (sql: ClassifiedSql): Failure =>
 const readOnlyViolation = new Failure('SQLITE_READONLY', 'attempt to write a readonly database');
 const foreignKeyViolation = new Failure(
   'SQLITE_CONSTRAINT',
-  'FOREIGN KEY constraint failed',
+  foreignKeyMessage,
   'SQLITE_CONSTRAINT_FOREIGNKEY',
 );
 const databaseLocked = new Failure('SQLITE_BUSY', 'database is locked');
@@ -252,10 +260,12 @@ export class Stream {
     const reply = await client.send({ kind: 'stream-resume', baton: key });
     if (reply.kind === 'refused' && reply.code === 'transaction_ended') return undefined;
     if (reply.kind === 'refused') throw notResumed(reply);
-    if (reply.json.length === 0) return undefined;
-    const stream = new Stream(client, JSON.parse(reply.json.toString()) as SavedStream);
+    const { state } = reply;
+    if (state === '') return undefined;
+    const stream = new Stream(client, JSON.parse(state) as SavedStream);
     // The request was charged for a few bytes of baton, which can bring a megabyte of stored SQL.
-    if (reply.json.length > smallStateLength && !client.charge.keep(reply.json.length)) {
+    const bytes = Buffer.byteLength(state);
+    if (bytes > smallStateLength && !client.charge.keep(bytes)) {
       await stream.close();
       throw new CodedError('queue_full', 'Too many large streams are in use; open a new one');
     }
@@ -271,7 +281,7 @@ export class Stream {
   async checkBaton(): Promise<void> {
     if (this.#claim === undefined) return;
     const reply = await this.#sendControl('transaction-claim');
-    if (reply.kind === 'results') return;
+    if (reply.kind !== 'refused') return;
     // Forget the transaction, so that `close` sends no rollback. This request may be a duplicate,
     // and the client may be continuing the transaction with a later baton.
     this.#state = autocommit;
@@ -490,14 +500,10 @@ export class Stream {
   async #beginAndRun(first: BoundSql): Promise<readonly Output[]> {
     const reply = await this.#send('transaction-open', [first]);
     if (reply.kind === 'refused') return [this.#abort(beginFailure(reply))];
-    const { json, error } = reply;
-    // The first line describes the transaction. The statement's result follows only if it has run,
-    // which it has not if it was denied, for example.
-    const newline = json.indexOf('\n');
-    const hasRun = newline >= 0;
-    this.#enterTransaction(hasRun ? json.subarray(0, newline) : json, false);
-    if (!hasRun) return [emptyOutput];
-    return [emptyOutput, await this.#outputOfStep(first.sql, json.subarray(newline + 1), error)];
+    this.#enterTransaction(reply, false);
+    // The statement has not run if it was denied, for example.
+    if (reply.first === undefined) return [emptyOutput];
+    return andThen(this.#outputOfStep(first.sql, reply.first), (output) => [emptyOutput, output]);
   }
 
   /**
@@ -624,8 +630,8 @@ export class Stream {
       hasUserLevel: this.isAutocommit && reads,
     });
     if (reply.kind === 'refused') return this.#handleReadRefusal(reply);
-    const columns = JSON.parse(reply.json.toString()) as readonly unknown[] | string;
-    return typeof columns === 'string' ? sqlError(columns) : columns;
+    const { description } = reply;
+    return typeof description === 'string' ? sqlError(description) : description;
   }
 
   async #firstOutputOf(statement: BoundSql): Promise<Output | undefined> {
@@ -732,14 +738,14 @@ export class Stream {
         if (chunk.rest === undefined) return;
         // A variable here would keep the raw reply in memory for as long as a slow client leaves
         // this function suspended, although only the outputs are charged.
-        chunk = await chunk.rest.next().then((reply) => this.#chunkOf(reply));
+        chunk = await this.#client.fetch(chunk.rest).then((reply) => this.#chunkOf(reply));
       }
     } finally {
       close?.();
     }
   }
 
-  #chunkOf(reply: DataReply): Awaitable<Chunk> {
+  #chunkOf(reply: Answer<'query'>): Awaitable<Chunk> {
     const rest = reply.kind === 'refused' ? undefined : reply.rest;
     return andThen(this.#outputsOfRead(reply), (outputs) => {
       const failure = outputs.find((output) => output instanceof Failure);
@@ -752,22 +758,30 @@ export class Stream {
     });
   }
 
-  #outputsOfRead(reply: DataReply): Awaitable<readonly Output[]> {
+  #outputsOfRead(reply: Answer<'query'>): Awaitable<readonly Output[]> {
     if (reply.kind === 'refused') return [this.#handleReadRefusal(reply)];
     return reply.error === '' ? this.#outputsOf(reply.json, false) : [sqlError(reply.error)];
   }
 
-  #outputsOf(json: Buffer, isWrite: boolean): Awaitable<readonly Output[]> {
-    return this.#client.inSlices(decodeOutputs(json, (output) => this.#admit(output, isWrite)));
+  #outputsOf(json: Uint8Array, isWrite: boolean): Awaitable<readonly Output[]> {
+    return this.#client.inSlices(
+      decodeOutputs(bufferOf(json), (output) => this.#admit(output, isWrite)),
+    );
   }
 
   /** Runs statements, of which at least one writes, outside a transaction. */
-  async #write(
-    statements: readonly BoundSql[],
-    atomic: boolean,
-  ): Promise<readonly Output[] | Failure> {
+  #write(statements: readonly BoundSql[], atomic: boolean): Promise<readonly Output[] | Failure> {
     const pragmas = this.#pragmaStatements();
-    const reply = await this.#send('request', pragmas.concat(statements), { atomic });
+    return this.#send('request', pragmas.concat(statements), { atomic }).then((reply) =>
+      this.#outputsOfWrite(statements, pragmas.length, reply),
+    );
+  }
+
+  #outputsOfWrite(
+    statements: readonly BoundSql[],
+    pragmaCount: number,
+    reply: Answer<'request'>,
+  ): Awaitable<readonly Output[] | Failure> {
     this.#endTransaction();
     if (reply.kind === 'refused')
       return reply.applied === 'unknown' ? this.#outcomeUnknown(reply) : writeFailure(reply);
@@ -777,22 +791,27 @@ export class Stream {
       reply.rest.close();
       return tooLarge;
     }
-    if (reply.error === foreignKeyViolation.message) return foreignKeyViolation;
-    const outputs = await this.#outputsOf(reply.json, true);
-    const results = outputs.slice(pragmas.length);
-    await this.#client.inSlices(this.#updateCounters(statements, results));
-    if (reply.error === '') return results;
-    // A script that fails between its BEGIN and COMMIT has two errors: that of the statement, and
-    // that of the unfinished transaction. The first is the cause.
-    return results.find((result) => result instanceof Failure) ?? sqlError(reply.error);
+    const { json, error } = reply;
+    if (error === foreignKeyMessage) return foreignKeyViolation;
+    return andThen(this.#outputsOf(json, true), (outputs) => {
+      const results = outputs.slice(pragmaCount);
+      return andThen(this.#client.inSlices(this.#updateCounters(statements, results)), () => {
+        if (error === '') return results;
+        // A script that fails between its BEGIN and COMMIT has two errors: that of the statement,
+        // and that of the unfinished transaction. The first is the cause.
+        return results.find((result) => result instanceof Failure) ?? sqlError(error);
+      });
+    });
   }
 
   /** Runs a statement in the transaction that holds the writer. */
-  async #runStep(statement: BoundSql): Promise<Output> {
+  #runStep(statement: BoundSql): Promise<Output> {
     const changesFrom = this.#changesSource;
-    const reply = await this.#send('transaction-run', [statement], { changesFrom });
-    if (reply.kind === 'refused') return this.#handleStepRefusal(reply);
-    return this.#outputOfStep(statement.sql, reply.json, reply.error);
+    return this.#send('transaction-run', [statement], { changesFrom }).then((reply) =>
+      reply.kind === 'refused'
+        ? this.#handleStepRefusal(reply)
+        : this.#outputOfStep(statement.sql, reply),
+    );
   }
 
   /** Until the transaction changes a row, its connection does not know the stream's changes(). */
@@ -815,7 +834,7 @@ export class Stream {
     if (reply.kind === 'refused') return [this.#handleStepRefusal(reply)];
     const outputs = await this.#outputsOf(reply.json, true);
     await this.#client.inSlices(this.#updateCounters(statements, outputs));
-    this.#endStep(statements[outputs.length - 1]?.sql, outputs.at(-1), reply.error);
+    this.#endStep(statements[outputs.length - 1]?.sql, outputs.at(-1), reply);
     const failedAt = outputs.findIndex((output) => output instanceof Failure);
     if (failedAt < 0 || failedAt === outputs.length - 1) return outputs;
     // An earlier statement has run, but there was no memory for its result. The client would
@@ -824,23 +843,23 @@ export class Stream {
     return [...outputs.slice(0, failedAt), reason];
   }
 
-  async #outputOfStep(sql: ClassifiedSql, json: Buffer, error: string): Promise<Output> {
-    const output = onlyOutputOf(await this.#outputsOf(json, sql.kind === 'write'));
-    this.#counters = countersAfter(this.#counters, sql, output);
-    this.#endStep(sql, output, error);
-    return output;
+  #outputOfStep(sql: ClassifiedSql, reply: DataResult): Awaitable<Output> {
+    return andThen(this.#outputsOf(reply.json, sql.kind === 'write'), (outputs) => {
+      const output = onlyOutputOf(outputs);
+      this.#counters = countersAfter(this.#counters, sql, output);
+      this.#endStep(sql, output, reply);
+      return output;
+    });
   }
 
-  /** Takes note of the last statement of a step. `error` is that of the step's reply. */
-  #endStep(sql: ClassifiedSql | undefined, output: Output | undefined, error: string): void {
+  /** Takes note of the last statement of a step. */
+  #endStep(sql: ClassifiedSql | undefined, output: Output | undefined, reply: DataResult): void {
     const mayKeepRows = output instanceof Failure && output.code === 'SQLITE_CONSTRAINT';
     if (this.#state.kind === 'open' && (mayKeepRows || sql?.parts?.some(mayChangeRows))) {
       const transaction = { ...this.#state.transaction, hasRunScript: true };
       this.#state = { ...this.#state, transaction };
     }
-    // SQL errors are in `output`. A step has an error of its own only after one like OR ROLLBACK.
-    const hasEndedTransaction = error !== '';
-    if (hasEndedTransaction) this.#endTransaction({ kind: 'failed', reason: rolledBack });
+    if (reply.hasEndedTransaction) this.#endTransaction({ kind: 'failed', reason: rolledBack });
   }
 
   *#updateCounters(statements: readonly BoundSql[], results: readonly Output[]): Sliced<void> {
@@ -876,17 +895,15 @@ export class Stream {
       ? this.#client.send({ kind: 'read-begin' }, true)
       : this.#client.send({ kind: 'transaction-open', foreignKeys: this.#foreignKeysOverride }));
     if (reply.kind === 'refused') return this.#abort(beginFailure(reply));
-    this.#enterTransaction(reply.json, isReadOnly);
+    this.#enterTransaction(reply, isReadOnly);
     const pragmas = this.#pragmaStatements();
     if (isReadOnly || pragmas.length === 0) return emptyOutput;
     const pragmaReply = await this.#send('transaction-run', pragmas);
     return pragmaReply.kind === 'refused' ? this.#abort(transactionLost(pragmaReply)) : emptyOutput;
   }
 
-  #enterTransaction(opened: Buffer, isReadOnly: boolean): void {
-    const { id, ...limits } = JSON.parse(opened.toString()) as {
-      readonly id: string;
-    } & TransactionLimits;
+  #enterTransaction({ id, idleMs, totalMs, blockMs }: Opened, isReadOnly: boolean): void {
+    const limits = { idle_ms: idleMs, total_ms: totalMs, block_ms: blockMs };
     const transaction = { id, readOnly: isReadOnly, totalBefore: this.#counters.total };
     this.#state = { kind: 'open', transaction, limits };
   }
@@ -904,7 +921,7 @@ export class Stream {
     if (reply.kind === 'refused') {
       await this.checkBaton();
       const failure = this.#abort(transactionLost(reply));
-      return reply.message.endsWith(foreignKeyViolation.message) ? foreignKeyViolation : failure;
+      return isForeignKeyFailure(reply.message) ? foreignKeyViolation : failure;
     }
     this.#endTransaction();
     return emptyOutput;
@@ -915,13 +932,13 @@ export class Stream {
    * That is safe, because a leader only looks up a transaction that is no longer open. Of the
    * refusals, only `transaction_ended` is an outcome: the others say that the repeat has failed.
    */
-  async #retryCommit(): Promise<DataReply | undefined> {
+  async #retryCommit(): Promise<Answer<'transaction-commit'> | undefined> {
     const untilMs = performance.now() + commitRetryMsMax;
     const claim = this.#claim && { ...this.#claim, repeatsCommit: true };
     while (performance.now() < untilMs && !this.#client.isDisconnected) {
       await new Promise((resolve) => setTimeout(resolve, commitRetryMs));
       const reply = await this.#sendControl('transaction-commit', claim);
-      if (reply.kind === 'results') return reply;
+      if (reply.kind !== 'refused') return reply;
       if (reply.code === 'transaction_ended' && reply.applied === 'no') return reply;
       if (isDenial(reply.code) || reply.code === 'killed') break;
     }
@@ -984,24 +1001,20 @@ export class Stream {
     return failure;
   }
 
-  async #sendControl(
-    kind: 'transaction-commit' | 'transaction-rollback' | 'transaction-claim',
-    claim = this.#claim,
-  ): Promise<DataReply> {
-    const reply = await this.#client.send({
-      kind,
-      transactionId: this.#transaction?.id ?? '',
-      claim,
-    });
-    if (reply.kind === 'results') this.#claim = undefined;
+  async #sendControl<
+    Kind extends 'transaction-commit' | 'transaction-rollback' | 'transaction-claim',
+  >(kind: Kind, claim = this.#claim): Promise<Answer<Kind>> {
+    const transactionId = this.#transaction?.id ?? '';
+    const reply = await this.#client.send<Kind>({ kind, transactionId, claim });
+    if (reply.kind !== 'refused') this.#claim = undefined;
     return reply;
   }
 
-  #send(
-    kind: SqlRequest['kind'],
+  #send<Kind extends SqlRequest['kind']>(
+    kind: Kind,
     bound: readonly BoundSql[],
     options: SendOptions = {},
-  ): Promise<DataReply> {
+  ): Promise<Answer<Kind>> {
     const unset = this.#findUnsetCounter(bound);
     if (unset === undefined) return this.#translateAndSend(kind, bound, options);
     return andThen(unset, (found) => {
@@ -1020,42 +1033,46 @@ export class Stream {
     return this.#client.inSlices(findUnsetCounter(texts, writtenOf(this.#counters)));
   }
 
-  #translateAndSend(
-    kind: SqlRequest['kind'],
+  #translateAndSend<Kind extends SqlRequest['kind']>(
+    kind: Kind,
     bound: readonly BoundSql[],
     options: SendOptions,
-  ): Promise<DataReply> {
+  ): Promise<Answer<Kind>> {
     const { changesFrom = 'stream' } = options;
     const translation = this.#client.inSlices(this.#translateAll(bound, changesFrom));
     return andThen(translation, (sql) => this.#sendSql(kind, sql, options));
   }
 
-  #sendSql(kind: SqlRequest['kind'], { texts, statements }: Sql, options: SendOptions) {
+  #sendSql<Kind extends SqlRequest['kind']>(
+    kind: Kind,
+    { texts, statements }: Sql,
+    options: SendOptions,
+  ): Promise<Answer<Kind>> {
     const { atomic: transaction = false, hasUserLevel = false, isBulk } = options;
     const transactionId = this.#transaction?.id;
     const foreignKeys = this.#foreignKeysOverride;
     const guardsReplace = this.#guardsReplace;
+    const claim = this.#claim;
     const request = {
       kind,
       texts,
       statements,
       transaction,
       transactionId,
+      claim,
       foreignKeys,
       guardsReplace,
       isBulk,
     };
-    return this.#claim === undefined
-      ? this.#client.send(request, hasUserLevel)
-      : this.#sendWithClaim(request);
+    if (claim === undefined) return this.#client.send<Kind>(request, hasUserLevel);
+    return this.#client.send<Kind>(request).then((reply) => this.#settleClaim(reply));
   }
 
-  async #sendWithClaim(request: SqlRequest): Promise<DataReply> {
-    const reply = await this.#client.send({ ...request, claim: this.#claim });
-    if (reply.kind === 'results') this.#claim = undefined;
+  #settleClaim<Reply extends { readonly kind: string }>(reply: Reply): Awaitable<Reply> {
     // A refusal does not tell whether the baton is valid: the leader may have rejected the claim,
     // accepted it and refused the statement, or never seen the call.
-    else await this.checkBaton();
+    if (reply.kind === 'refused') return this.checkBaton().then(() => reply);
+    this.#claim = undefined;
     return reply;
   }
 }

@@ -106,11 +106,13 @@ const mergeWrites = (batch: readonly NumberedWrite[]): Sql => {
   return { texts: table.texts, statements };
 };
 
+type BatchRequest = SqlRequest & { readonly kind: 'execute' };
+
 /** All statements of a batch as one request; each text is held once. */
 export const createBatchRequest = (
   batch: readonly NumberedWrite[],
   transaction: boolean,
-): SqlRequest => {
+): BatchRequest => {
   const [first] = batch;
   const { texts, statements } = first && batch.length === 1 ? first.write : mergeWrites(batch);
   return {
@@ -148,7 +150,7 @@ export const callerOfBatch = (batch: readonly NumberedWrite[]): Caller => {
 /**
  * A no-op under the batch's idempotency key. If it is applied, the batch was not and never will be.
  */
-export const createProbeRequest = (batch: SqlRequest): SqlRequest => ({
+export const createProbeRequest = (batch: BatchRequest): BatchRequest => ({
   ...batch,
   texts: ['SELECT 1'],
   statements: [{ text: 0, positional: [], named: [] }],

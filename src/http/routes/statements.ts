@@ -3,6 +3,7 @@
 
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#base/errors.ts';
+import { invariant } from '#base/invariant.ts';
 import { withTimeout } from '#base/io/timers.ts';
 import {
   type ErrorResponse,
@@ -28,6 +29,7 @@ import {
   type DataResult,
   Redirect,
   type SqlRequest,
+  transactionBodyOf,
 } from '#http/service/data-request.ts';
 import { inSlices } from '#http/time-slices.ts';
 import type { Sql } from '#protocol/command.ts';
@@ -91,17 +93,18 @@ export const runRequest = async (reply: FastifyReply, dataRequest: DataRequest):
   try {
     const options = { ...parameters, render: renderBitsOf(kind, parameters) };
     const result = await reply.server.services.data.run(callerOf(request), dataRequest, options);
-    if (kind === 'transaction-open' && !request.socket.readable)
-      await rollBackAbandoned(request, result.json);
+    if (result.kind !== 'rows') {
+      invariant(result.kind !== 'stream' && result.kind !== 'described', 'only streams ask for it');
+      if (result.kind === 'opened' && kind === 'transaction-open' && !request.socket.readable)
+        await rollBackAbandoned(request, result.id);
+      setServedBy(reply, result.servedBy);
+      return sendJson(reply, transactionBodyOf(result));
+    }
     // rqlite names no node when the request failed as a whole.
     if (result.error === '') setServedBy(reply, result.servedBy);
     if (result.warning !== '') reply.header('x-stockade-warning', result.warning);
     // Not awaited, or this function would keep the first chunk in memory until the last is sent.
-    if (result.rest !== undefined) return streamResults(reply, result);
-    // Without statements the result is a complete body, instead of the elements of `results`.
-    return 'texts' in dataRequest
-      ? sendResults(reply, result)
-      : sendJson(reply, Buffer.from(result.json).toString());
+    return result.rest === undefined ? sendResults(reply, result) : streamResults(reply, result);
   } catch (error) {
     if (error instanceof Redirect) return redirectTo(reply.type(jsonType), error.apiUrl);
     if (!(error instanceof CodedError)) throw error;
@@ -110,8 +113,7 @@ export const runRequest = async (reply: FastifyReply, dataRequest: DataRequest):
 };
 
 /** Otherwise each transaction that a crashed client left waiting would block writes in turn. */
-const rollBackAbandoned = async (request: FastifyRequest, json: Uint8Array): Promise<never> => {
-  const { id } = JSON.parse(Buffer.from(json).toString()) as { readonly id: string };
+const rollBackAbandoned = async (request: FastifyRequest, id: string): Promise<never> => {
   await request.server.services.data
     .run(callerOf(request), { kind: 'transaction-rollback', transactionId: id })
     .catch(() => undefined);

@@ -29,7 +29,7 @@ import { itemsOfText, Pace, type Sliced } from '#protocol/sliced.ts';
 import type { Principal } from '#security/auth/principal.ts';
 import { AuthorizationCache, dependsOnOrder, type UserResults } from './authorization-cache.ts';
 import { denied, requirePermission } from './caller.ts';
-import { accepted, isHrana, type SqlRequest, TextTable } from './data-request.ts';
+import { accepted, type SqlRequest, TextTable } from './data-request.ts';
 import type { ReadAudit } from './read-audit.ts';
 import type { RunningRequest, RunningSql } from './running-requests.ts';
 
@@ -95,7 +95,11 @@ export class RequestAuthorizer {
   authorize(running: RunningSql, connection?: AuthorizeOptions): Awaitable<AuthorizedSql> {
     const { request, options, caller } = running;
     // A stream, and the writer for a transaction, know what has run before.
-    if (!hasOwnConnection(request) || isHrana(options) || !request.texts.some(mayCallCounters))
+    if (
+      !hasOwnConnection(request) ||
+      options.isStream === true ||
+      !request.texts.some(mayCallCounters)
+    )
       return this.#authorize(running, connection);
     return andThen(inSlices(caller.user, requireCounters(request)), () =>
       this.#authorize(running, connection),
@@ -147,27 +151,29 @@ export class RequestAuthorizer {
   #guardReplace({ request, options }: RunningSql, { results }: Analysis): void {
     if (request.kind === 'query' || request.kind === 'describe') return;
     const isUnasked = this.#backend.view.foreignKeys === 'unasked';
-    if (!(isHrana(options) ? request.guardsReplace : isUnasked)) return;
+    if (!(options.isStream === true ? request.guardsReplace : isUnasked)) return;
     for (const result of results) {
       if (result.kind === 'allowed' && result.cascadingReplace !== undefined)
         throw new CodedError('statement_refused', result.cascadingReplace);
     }
   }
 
-  async #analyzeWithParameters(running: RunningSql, options: AuthorizeOptions): Promise<Analysis> {
+  #analyzeWithParameters(running: RunningSql, options: AuthorizeOptions): Awaitable<Analysis> {
+    const asSent = () => this.#analyze(running, running.request, options);
+    if (skipsCache(options)) return asSent();
     const { doubleQuotedStrings = this.#doubleQuotedStrings } = options;
-    while (!skipsCache(options)) {
-      const own = this.#resultsOf(running);
-      const { indexLiterals } = own;
-      const rewriting = withParameters(running.request, indexLiterals, doubleQuotedStrings);
-      const sql = await inSlices(running.caller.user, rewriting);
-      if (sql === undefined) break;
-      const analysis = await this.#analyze(running, sql, options);
-      // Errors and refusals must be those of the text that was sent.
-      if (analysis.results.some(({ kind }) => kind !== 'allowed')) break;
-      if (indexLiterals === own.indexLiterals) return analysis;
-    }
-    return this.#analyze(running, running.request, options);
+    const own = this.#resultsOf(running);
+    const { indexLiterals } = own;
+    const rewriting = withParameters(running.request, indexLiterals, doubleQuotedStrings);
+    return andThen(inSlices(running.caller.user, rewriting), (sql) => {
+      if (sql === undefined) return asSent();
+      return andThen(this.#analyze(running, sql, options), (analysis) => {
+        // Errors and refusals must be those of the text that was sent.
+        if (!analysis.results.every(isAllowed)) return asSent();
+        const isCurrent = indexLiterals === own.indexLiterals;
+        return isCurrent ? analysis : this.#analyzeWithParameters(running, options);
+      });
+    });
   }
 
   #analyze(running: RunningRequest, sql: Sql, options: AuthorizeOptions): Awaitable<Analysis> {
@@ -228,7 +234,7 @@ const hasOwnConnection = ({ kind, transactionId }: SqlRequest): boolean =>
 
 const endingOf = ({ request, options }: RunningSql): AuthorizationOptions['ending'] => {
   if (!hasOwnConnection(request) || options.rqliteHabits === true) return undefined;
-  return isHrana(options) ? 'temporary' : 'connection';
+  return options.isStream === true ? 'temporary' : 'connection';
 };
 
 /** @throws CodedError `statement_refused` */

@@ -1,6 +1,7 @@
-// Data requests and their results, independent of the protocol that brought them.
+// Data requests and their replies. Only routes and forwarded-request.ts render a reply.
 
 import { CodedError } from '#base/errors.ts';
+import type { ResultColumn } from '#protocol/authorization.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import type { Sql } from '#protocol/command.ts';
 import type { BatonClaim, Level } from '#protocol/forward.ts';
@@ -37,7 +38,7 @@ interface Waiting {
 export interface SqlRequest extends Sql, Waiting {
   /**
    * `load` is `execute` under the permission `load`. `describe` runs nothing. `transaction-open`
-   * may leave its statements out. If they ran, a newline and their results follow its own.
+   * may leave its statements out.
    */
   readonly kind:
     | 'execute'
@@ -89,6 +90,11 @@ export type DataRequest =
 export interface RequestOptions {
   /** `renderBits`. */
   readonly render: number;
+  /**
+   * It comes from a libSQL stream, which keeps the state of its connection between requests, and
+   * decides itself what follows a failure.
+   */
+  readonly isStream?: boolean;
   readonly level: Level | 'auto';
   /** A follower serves the read itself if it satisfies `level`. Otherwise the leader does. */
   readonly prefersThisNode?: boolean;
@@ -149,20 +155,75 @@ export const continuedId = (request: DataRequest): string => {
 export const claimOf = (request: DataRequest): BatonClaim | undefined =>
   'claim' in request ? request.claim : undefined;
 
-export const isHrana = ({ render }: RequestOptions): boolean => (render & renderBits.hrana) !== 0;
+/** What each kind of request resolves to. Every refusal is a rejection with a `CodedError`. */
+interface Replies {
+  readonly execute: DataResult;
+  readonly query: DataResult;
+  readonly request: DataResult;
+  readonly load: DataResult;
+  readonly 'load-step': DataResult;
+  readonly 'transaction-run': DataResult;
+  readonly 'transaction-open': Opened;
+  readonly 'read-begin': Opened;
+  readonly 'transaction-commit': Ended;
+  readonly 'transaction-rollback': Ended;
+  readonly 'transaction-claim': Kept;
+  readonly 'stream-save': Kept;
+  readonly 'stream-resume': Kept;
+  readonly describe: Described;
+}
 
-/** The result of a `DataRequest`. */
-export interface DataResult {
-  /** The elements of `results` without brackets, or a whole body when a transaction ends. */
+export type ReplyTo<Kind extends DataRequest['kind']> = Replies[Kind];
+export type DataReply = ReplyTo<DataRequest['kind']>;
+
+interface Served {
+  /** The peer address of the node to which the request was forwarded, if it was. */
+  readonly servedBy?: string;
+}
+
+/** A new transaction, with the `db.transaction*` settings of the node that holds it. */
+export interface Opened extends Served {
+  readonly kind: 'opened';
+  readonly id: string;
+  readonly idleMs: number;
+  readonly totalMs: number;
+  /** Absent if it is read-only. */
+  readonly blockMs?: number | undefined;
+  /** Absent unless the request's statements have run. */
+  readonly first?: DataResult | undefined;
+}
+
+export interface Ended extends Served {
+  readonly kind: 'committed' | 'rolled-back';
+  /** Of the log entry, for the commit of a transaction that held the writer. */
+  readonly index?: number | undefined;
+}
+
+/** `state` is empty unless a saved stream was found. */
+interface Kept extends Served {
+  readonly kind: 'stream';
+  readonly state: string;
+}
+
+/** The result columns of a statement, or its error. */
+interface Described extends Served {
+  readonly kind: 'described';
+  readonly description: readonly ResultColumn[] | string;
+}
+
+/** The results of statements, as readers and the writer have rendered them. */
+export interface DataResult extends Served {
+  readonly kind: 'rows';
+  /** The elements of `results` without brackets. */
   readonly json: Uint8Array;
   /** rqlite's top-level `error`, empty when there is none. */
   readonly error: string;
   /** 0 when no log entry was made. */
   readonly raftIndex: number;
-  /** The leader's peer address if the request was forwarded, otherwise empty. */
-  readonly servedBy: string;
   /** A one-line warning for the client, or empty. */
   readonly warning: string;
+  /** A statement has ended the interactive transaction, as with OR ROLLBACK. */
+  readonly hasEndedTransaction?: boolean;
   /** Set if `json` is only a chunk, which then ends after a row. Only readers produce these. */
   readonly rest?: RestOfResult;
 }
@@ -177,16 +238,23 @@ export interface RestOfResult {
 
 /** A result that this node produced. */
 export const resultOf = (json: Uint8Array, raftIndex = 0, error = ''): DataResult => ({
+  kind: 'rows',
   json,
   error,
   raftIndex,
-  servedBy: '',
   warning: '',
 });
 
-/** A result that is a whole body. */
-export const jsonResult = (body: unknown, raftIndex = 0): DataResult =>
-  resultOf(Buffer.from(JSON.stringify(body)), raftIndex);
+/** The body of `/db/transaction` and its endings. Peers exchange it too, so it must not change. */
+export const transactionBodyOf = (reply: Opened | Ended): string =>
+  JSON.stringify(
+    reply.kind === 'opened'
+      ? { id: reply.id, idle_ms: reply.idleMs, total_ms: reply.totalMs, block_ms: reply.blockMs }
+      : {
+          state: reply.kind === 'committed' ? 'committed' : 'rolled_back',
+          raft_index: reply.index,
+        },
+  );
 
 /** A result without elements. With `error`, it is a failure in rqlite's form: status 200. */
 export const emptyResult = (error = ''): DataResult => resultOf(new Uint8Array(0), 0, error);

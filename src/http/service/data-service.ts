@@ -12,7 +12,7 @@
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { CodedError, type ErrorCode } from '#base/errors.ts';
 import { InvariantError } from '#base/invariant.ts';
-import { type Awaitable, andThen } from '#base/io/awaitable.ts';
+import { type Awaitable, andThen, orElse } from '#base/io/awaitable.ts';
 import { transactionTotalMs } from '#base/limits.ts';
 import type { Backend } from '#http/backend.ts';
 import { errorResponseFrom } from '#http/error-response.ts';
@@ -31,12 +31,13 @@ import { IdleStreams } from '#replication/transactions/idle-streams.ts';
 import type { AuthorizedSql, RequestAuthorizer } from './authorize.ts';
 import { type Caller, isDenial } from './caller.ts';
 import {
+  type DataReply,
   type DataRequest,
   type DataResult,
   defaultOptions,
   emptyResult,
   Redirect,
-  resultOf,
+  type ReplyTo,
   SchemaChanged,
 } from './data-request.ts';
 import { forward } from './forwarding.ts';
@@ -126,13 +127,18 @@ export class DataService {
    *
    * @throws CodedError; nothing was changed unless its `applied` says otherwise
    */
-  run(caller: Caller, request: DataRequest, options = defaultOptions): Promise<DataResult> {
+  run<Kind extends DataRequest['kind']>(
+    caller: Caller,
+    request: DataRequest & { readonly kind: Kind },
+    options = defaultOptions,
+  ): Promise<ReplyTo<Kind>> {
+    let running: RunningRequest;
     try {
-      const running = this.#options.running.admit(caller, request, options);
-      return this.#step(running, this.#serve(running));
+      running = this.#options.running.admit(caller, request, options);
     } catch (error) {
       return this.#failRequest({ caller, request, options }, error);
     }
+    return this.#step(running, () => this.#serve(running)) as Promise<ReplyTo<Kind>>;
   }
 
   /** Counts a statement that its protocol has refused, so that it never came to `run`. */
@@ -171,15 +177,18 @@ export class DataService {
   }
 
   /** Waits for a chunk of the result. The request ends with the last one, or with an error. */
-  async #step(running: RunningRequest, work: Promise<DataResult>): Promise<DataResult> {
+  async #step<Reply extends DataReply>(
+    running: RunningRequest,
+    work: () => Awaitable<Reply>,
+  ): Promise<Reply> {
     try {
-      const result = await running.race(work);
-      if (result.rest === undefined) {
+      const reply = await running.race(Promise.resolve(work()));
+      if (reply.kind !== 'rows' || reply.rest === undefined) {
         running.end();
-        return result;
+        return reply;
       }
-      const { next, close } = result.rest;
-      return { ...result, rest: { next: () => this.#step(running, next()), close } };
+      const { next, close } = reply.rest;
+      return { ...reply, rest: { next: () => this.#step(running, next), close } };
     } catch (error) {
       running.end();
       return this.#failRequest(running, error);
@@ -205,7 +214,7 @@ export class DataService {
     throw error;
   }
 
-  async #serve(running: RunningRequest): Promise<DataResult> {
+  #serve(running: RunningRequest): Awaitable<DataReply> {
     const { request } = running;
     const { kind } = request;
     const { dbTimeoutMs = Infinity } = running.options;
@@ -217,17 +226,25 @@ export class DataService {
       return emptyResult('context deadline exceeded');
     }
     this.#waitingWrites.admit(running);
+    return orElse(
+      () => this.#attempt(running),
+      (error) => this.#retry(running, error),
+    );
+  }
+
+  async #retry(running: RunningRequest, firstError: unknown): Promise<DataReply> {
     const retries: Retries = { schemaChanges: 0, leaderLostMs: undefined, retriedMs: 0 };
-    for (;;) {
+    for (let error = firstError; ; ) {
+      if (!(await this.#waitToRetry(running, error, retries))) throw error;
       try {
         return await this.#attempt(running);
-      } catch (error) {
-        if (!(await this.#waitToRetry(running, error, retries))) throw error;
+      } catch (thrown) {
+        error = thrown;
       }
     }
   }
 
-  #attempt(running: RunningRequest): Awaitable<DataResult> {
+  #attempt(running: RunningRequest): Awaitable<DataReply> {
     const { backend } = this.#options;
     const { options, holder } = running;
     if (holder !== undefined) return this.#serveAtHolder(running, holder);
@@ -243,7 +260,7 @@ export class DataService {
     );
   }
 
-  #route(running: RunningRequest, level: Level): Awaitable<DataResult> {
+  #route(running: RunningRequest, level: Level): Awaitable<DataReply> {
     const { backend, authorizer } = this.#options;
     const { request, caller } = running;
     const isLeader = backend.view.role === 'leader';
@@ -291,36 +308,38 @@ export class DataService {
   }
 
   /** Serves a request that needs only this node's readers. */
-  async #read(running: RunningRequest): Promise<DataResult> {
+  #read(running: RunningRequest): Promise<DataReply> {
     const { authorizer } = this.#options;
-    if (!hasSql(running))
-      return this.#readTransactions.begin(
-        running.caller.user,
-        await this.#reads.openSnapshot(running),
+    if (!hasSql(running)) {
+      const opening = this.#reads.openSnapshot(running);
+      return opening.then((snapshot) =>
+        this.#readTransactions.begin(running.caller.user, snapshot),
       );
+    }
     if (running.request.kind === 'describe') return describe(authorizer, running, {});
-    return this.#reads.read(running, await authorizer.authorize(running));
+    return andThen(authorizer.authorize(running), (sql) => this.#reads.read(running, sql));
   }
 
   /** Continues a read-only transaction or a libSQL stream. No kind of request can write here. */
-  async #serveAtHolder(running: RunningRequest, holder: Holder): Promise<DataResult> {
+  #serveAtHolder(running: RunningRequest, holder: Holder): Awaitable<DataReply> {
     const { backend, authorizer } = this.#options;
     const { request, caller } = running;
     const isHere =
       holder.node === backend.holder.node && holder.apiServer === backend.holder.apiServer;
     if (!isHere && caller.isForwarded !== true) return forward(backend, running, 'none');
     if (request.kind === 'stream-resume')
-      return resultOf(Buffer.from(this.#streams.resume(caller.user, request.baton)));
+      return { kind: 'stream', state: this.#streams.resume(caller.user, request.baton) };
     if (request.kind === 'stream-save') {
       this.#streams.save(caller.user, request.baton, request.state);
-      return emptyResult();
+      return { kind: 'stream', state: '' };
     }
     if (!hasSql(running)) return this.#readTransactions.end(running);
     const snapshot = this.#readTransactions.enter(running);
     if (request.kind === 'describe')
       return describe(authorizer, running, { snapshot: snapshot.id });
-    const sql = await authorizer.authorizeInSnapshot(running, snapshot);
-    return this.#reads.read(running, sql, snapshot);
+    return andThen(authorizer.authorizeInSnapshot(running, snapshot), (sql) =>
+      this.#reads.read(running, sql, snapshot),
+    );
   }
 
   /** Returns whether another attempt is safe and may succeed, after waiting for that. */

@@ -1,18 +1,23 @@
-// Converts between a data request and the flat message in which it travels between nodes. That has
-// no fields for a load's step or a stream's state, so they are the parameters of an empty
-// statement.
+// Converts data requests and their replies to and from the flat messages in which they travel
+// between nodes. A request has no fields for a load's step or a stream's state, so they are the
+// parameters of an empty statement. A reply has only the fields of a `DataResult`.
 import { CodedError } from '#base/errors.ts';
 import { unreachable } from '#base/invariant.ts';
 import type { Sql, Value } from '#protocol/command.ts';
 import { type ForwardRequest, holderOf, type Level } from '#protocol/forward.ts';
 import { decodeLoadStep, encodeLoadStep } from '#protocol/load-step.ts';
-import { requestedRenderBits } from '#protocol/outcome.ts';
+import { renderBits, requestedRenderBits } from '#protocol/outcome.ts';
+import { bufferOf } from '#protocol/protobuf.ts';
 import {
   claimOf,
   continuedId,
+  type DataReply,
   type DataRequest,
+  type DataResult,
   defaultOptions,
   type RequestOptions,
+  resultOf,
+  transactionBodyOf,
 } from './data-request.ts';
 import type { RunningRequest } from './running-requests.ts';
 
@@ -131,6 +136,7 @@ const unflatten = (message: ForwardRequest): DataRequest | undefined => {
 
 export const optionsOf = (message: ForwardRequest): RequestOptions => ({
   render: message.render,
+  isStream: (message.render & renderBits.hrana) !== 0,
   level: message.level,
   freshnessMs: 0,
   freshnessStrict: false,
@@ -140,3 +146,67 @@ export const optionsOf = (message: ForwardRequest): RequestOptions => ({
   redirect: false,
   doubleQuotedStrings: message.doubleQuotedStrings,
 });
+
+/** The results of a transaction's first statements follow its own, after a newline. */
+export const flattenReply = (reply: DataReply, options: RequestOptions): DataResult => {
+  switch (reply.kind) {
+    case 'rows':
+      // To a stream, any error of a step means this. Other clients would be shown the error.
+      return reply.hasEndedTransaction === true && options.isStream === true
+        ? { ...reply, error: 'the statement ended its transaction' }
+        : reply;
+    case 'opened': {
+      const body = transactionBodyOf(reply);
+      if (reply.first === undefined) return resultOf(Buffer.from(body));
+      const { json, error } = flattenReply(reply.first, options);
+      return resultOf(Buffer.concat([Buffer.from(`${body}\n`), json]), 0, error);
+    }
+    case 'committed':
+    case 'rolled-back':
+      return resultOf(Buffer.from(transactionBodyOf(reply)), reply.index);
+    case 'stream':
+      return resultOf(Buffer.from(reply.state));
+    case 'described':
+      return resultOf(Buffer.from(JSON.stringify(reply.description)));
+    default:
+      return unreachable(reply);
+  }
+};
+
+/** Undoes `flattenReply` for the reply to a request of this kind. */
+export const unflattenReply = (kind: DataRequest['kind'], result: DataResult): DataReply => {
+  const { servedBy = '', error } = result;
+  const json = bufferOf(result.json);
+  const hasEndedTransaction = error !== '';
+  switch (kind) {
+    case 'execute':
+    case 'query':
+    case 'request':
+    case 'load':
+    case 'load-step':
+      return result;
+    case 'transaction-run':
+      return hasEndedTransaction ? { ...result, error: '', hasEndedTransaction } : result;
+    case 'transaction-open':
+    case 'read-begin': {
+      const newline = json.indexOf('\n');
+      const body = JSON.parse(json.toString('utf8', 0, newline < 0 ? json.length : newline));
+      const { id, idle_ms: idleMs, total_ms: totalMs, block_ms: blockMs } = body;
+      const first =
+        newline < 0 ? undefined : { ...resultOf(json.subarray(newline + 1)), hasEndedTransaction };
+      return { kind: 'opened', id, idleMs, totalMs, blockMs, first, servedBy };
+    }
+    case 'transaction-commit':
+      return { kind: 'committed', index: JSON.parse(json.toString()).raft_index, servedBy };
+    case 'transaction-rollback':
+      return { kind: 'rolled-back', servedBy };
+    case 'transaction-claim':
+    case 'stream-save':
+    case 'stream-resume':
+      return { kind: 'stream', state: json.toString(), servedBy };
+    case 'describe':
+      return { kind: 'described', description: JSON.parse(json.toString()), servedBy };
+    default:
+      return unreachable(kind);
+  }
+};

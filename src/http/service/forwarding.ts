@@ -33,6 +33,7 @@ import type { Auth } from '#security/auth/auth.ts';
 import type { Caller } from './caller.ts';
 import {
   accepted,
+  type DataReply,
   type DataRequest,
   type DataResult,
   emptyResult,
@@ -41,7 +42,13 @@ import {
   type RestOfResult,
   resultOf,
 } from './data-request.ts';
-import { messageOf, optionsOf, requestOf } from './forwarded-request.ts';
+import {
+  flattenReply,
+  messageOf,
+  optionsOf,
+  requestOf,
+  unflattenReply,
+} from './forwarded-request.ts';
 import type { RunningRequest } from './running-requests.ts';
 
 /** Judges by the words alone, because this node's schema may be behind the leader's. */
@@ -63,7 +70,7 @@ export const forward = async (
   backend: Backend,
   running: RunningRequest,
   level: Level,
-): Promise<DataResult> => {
+): Promise<DataReply> => {
   const { request, options, caller } = running;
   // The leader may refuse a read replica's `request`, so one that only reads is sent as a query.
   const mayBeRefused = request.kind === 'request' && !backend.view.voter;
@@ -85,7 +92,7 @@ export const forward = async (
   if (first.resultId === '') {
     // Rows go only to a caller who may still read them.
     if (kind === 'query') running.enter('forwarded');
-    return first;
+    return unflattenReply(kind, first);
   }
   const timeoutMs = Math.ceil(waitMs);
   const further = {
@@ -127,7 +134,7 @@ const exchange = async (
   }
   const chunk = accepted(reply);
   if (chunk.status !== 200) throw errorFromLeader(chunk.json);
-  return chunk;
+  return { ...chunk, kind: 'rows' };
 };
 
 /** Anything unclear in the leader's error body counts as an unknown outcome. */
@@ -147,7 +154,7 @@ export interface ForwardedOptions {
   readonly auth: Pick<Auth, 'currentPrincipal'>;
   readonly denied?: ClientCertificateOptions['denied'];
   readonly data: {
-    run(caller: Caller, request: DataRequest, options: RequestOptions): Promise<DataResult>;
+    run(caller: Caller, request: DataRequest, options: RequestOptions): Promise<DataReply>;
   };
   readonly memory: MemoryAccount;
   /** `http.limits.bodyBytes`. */
@@ -195,9 +202,11 @@ export class ForwardedRequests {
       requestId = message.requestId;
       if (!charge.cover(decodedBytesOf(message))) throw noMemoryError();
       const request = requestOf(message);
-      const { json, error, raftIndex, warning, rest } = await (request === undefined
+      const options = optionsOf(message);
+      const reply = await (request === undefined
         ? this.#continue(message)
-        : data.run(this.#callerOf(message, charge), request, optionsOf(message)));
+        : data.run(this.#callerOf(message, charge), request, options));
+      const { json, error, raftIndex, warning, rest } = flattenReply(reply, options);
       if (json.length > payloadBytesMax) {
         rest?.close();
         const applied = message.kind !== 'query' && raftIndex > 0 ? 'yes' : 'no';
@@ -226,6 +235,7 @@ export class ForwardedRequests {
       const result = resultOf(renderErrorBody({ ...response, applied }, requestId));
       return encodeForwardReply({
         ...result,
+        servedBy: '',
         resultId: '',
         status: response.status,
         microseconds: 0,

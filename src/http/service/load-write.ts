@@ -57,8 +57,8 @@ export const runWrite = async (
   const json = Buffer.from(result.json).toString();
   const elements = json === '' ? [] : await inSlices(caller.user, splitJsonElements(json));
   // The last statement checks the keys. If it has succeeded, only a VACUUM can still have failed.
-  const last = elements.at(-1) ?? JSON.stringify({ error: result.error });
-  const { error = '' } = JSON.parse(last) as { error?: string };
+  const last = elements.at(-1);
+  const { error = '' } = last === undefined ? result : (JSON.parse(last) as { error?: string });
   if (error !== '')
     throw failedWriteError(plan.lines[elements.length - 1] ?? plan.lines.at(-1) ?? 1, error);
   // As SQLite's counters after the last statement, which is what rqlite reports.
@@ -90,7 +90,7 @@ const hasInsertId = (element: string): boolean => element.startsWith('{"last_ins
 const runUntilKnown = async (
   { data, nowMs }: WriteServices,
   caller: Caller,
-  request: SqlRequest,
+  request: SqlRequest & { readonly kind: 'load' },
 ): Promise<DataResult> => {
   let untilMs: number | undefined;
   let mayBeApplied = false;

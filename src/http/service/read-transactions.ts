@@ -5,7 +5,7 @@ import { CodedError } from '#base/errors.ts';
 import { cryptoRandom } from '#base/io/random.ts';
 import type { Backend, ReadSnapshot } from '#http/backend.ts';
 import { newRoutedId } from '#protocol/forward.ts';
-import { continuedId, type DataResult, isHrana, jsonResult } from './data-request.ts';
+import { continuedId, type Ended, type Opened } from './data-request.ts';
 import type { RunningRequest } from './running-requests.ts';
 
 /** `db.transactionIdleMs` and `db.transactionTotalMs`. */
@@ -38,15 +38,15 @@ export class ReadTransactions {
     this.#limits = limits;
   }
 
-  /** Takes over a snapshot, and returns the body of the response. */
-  begin(user: string, snapshot: ReadSnapshot): DataResult {
+  /** Takes over a snapshot. */
+  begin(user: string, snapshot: ReadSnapshot): Opened {
     const { idleMs, totalMs } = this.#limits;
     const id = newRoutedId(this.#backend.holder, cryptoRandom);
     const reason = `it was open for ${totalMs} ms (db.transactionTotalMs)`;
     const totalTimer = setTimeout(() => this.#expire(id, reason), totalMs).unref();
     const idleTimer = this.#startIdleTimer(id);
     this.#open.set(id, { user, snapshot, totalTimer, idleTimer, step: undefined });
-    return jsonResult({ id, idle_ms: idleMs, total_ms: totalMs });
+    return { kind: 'opened', id, idleMs, totalMs };
   }
 
   /** Returns the snapshot for a step, which lasts as long as `running`. @throws CodedError */
@@ -67,15 +67,13 @@ export class ReadTransactions {
     return transaction.snapshot;
   }
 
-  /** Commits or rolls back, which differ only in the response. @throws CodedError */
-  end(running: RunningRequest): DataResult {
+  /** Commits or rolls back, which differ only in the reply. @throws CodedError */
+  end(running: RunningRequest): Ended {
     const { request } = running;
     const { step } = this.#find(running);
     step?.abort(new CodedError('transaction_ended', 'the client has ended this transaction'));
     this.#close(continuedId(request));
-    return jsonResult({
-      state: request.kind === 'transaction-commit' ? 'committed' : 'rolled_back',
-    });
+    return { kind: request.kind === 'transaction-commit' ? 'committed' : 'rolled-back' };
   }
 
   /** An ID is valid only for the user who began the transaction. */
@@ -115,6 +113,6 @@ export class ReadTransactions {
 /** Hrana has an error code of its own for a transaction that ran out of time. */
 const expiryError = ({ options }: RunningRequest, reason: string): CodedError =>
   new CodedError(
-    isHrana(options) ? 'timeout' : 'transaction_ended',
+    options.isStream === true ? 'timeout' : 'transaction_ended',
     `the read-only transaction was ended, because ${reason}`,
   );

@@ -16,7 +16,6 @@ import type { AuthorizedSql } from './authorize.ts';
 import {
   accepted,
   type DataResult,
-  isHrana,
   isRefusal,
   type RequestOptions,
   resultOf,
@@ -138,7 +137,7 @@ export class Reads {
     const reply = await this.#start(running, sql, transaction?.id);
     if (isRefusal(reply)) {
       this.#recorder.recordRefusal(running, sql, 'reader', reply, startedMs);
-      if (reply.code === 'timeout' && !isHrana(running.options)) {
+      if (reply.code === 'timeout' && running.options.isStream !== true) {
         this.#recorder.counts.addFailed(reply.code, sql.statements.length);
         return resultOf(timeoutResults(running));
       }

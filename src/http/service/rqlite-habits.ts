@@ -3,7 +3,7 @@
 
 import type { DoubleQuotedStrings } from '#protocol/authorization.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import { isHrana, type RequestOptions } from './data-request.ts';
+import type { RequestOptions } from './data-request.ts';
 
 /**
  * Leaves the requests of libSQL's protocol, and so those of the shell, as they are.
@@ -14,7 +14,7 @@ export const withRqliteHabits = (
   options: RequestOptions,
   setting: DoubleQuotedStrings,
 ): RequestOptions =>
-  isHrana(options)
+  options.isStream === true
     ? options
     : {
         ...options,

@@ -8,6 +8,7 @@ import {
   statementCharactersMax,
 } from '#base/telemetry/statement-statistics.ts';
 import { tokensOf } from '#db/sql/tokenizer.ts';
+import { isForeignKeyFailure } from '#protocol/outcome.ts';
 import {
   CostMeter,
   furtherTexts,
@@ -205,8 +206,7 @@ export class StatementRecorder {
 
   /** A deferred foreign key is an ordinary constraint, although the commit reports it. */
   recordCommitFailure(message: string, code: FailureCode): void {
-    const isConstraint = message.endsWith('FOREIGN KEY constraint failed');
-    this.counts.addFailed(isConstraint ? 'SQLITE_CONSTRAINT' : code);
+    this.counts.addFailed(isForeignKeyFailure(message) ? 'SQLITE_CONSTRAINT' : code);
   }
 
   /**

@@ -3,6 +3,7 @@
 
 import { CodedError } from '#base/errors.ts';
 import { InvariantError, invariant } from '#base/invariant.ts';
+import { type Awaitable, andThen, orElse } from '#base/io/awaitable.ts';
 import type { Backend } from '#http/backend.ts';
 import { proposeDeadlineMs } from '#http/limits.ts';
 import { noMemoryError } from '#http/memory-account.ts';
@@ -20,10 +21,9 @@ import {
   accepted,
   claimOf,
   continuedId,
+  type DataReply,
   type DataRequest,
   type DataResult,
-  isHrana,
-  jsonResult,
   resultOf,
   SchemaChanged,
   type SqlRequest,
@@ -51,12 +51,12 @@ export const isTransactionStep = (kind: DataRequest['kind']): boolean =>
   kind.startsWith('transaction-') || kind.startsWith('stream-') || kind === 'describe';
 
 /** @throws CodedError, SchemaChanged */
-export const runTransactionStep = async (
+export const runTransactionStep = (
   services: StepServices,
   running: RunningRequest,
-): Promise<DataResult> => {
+): Awaitable<DataReply> => {
   const { backend, authorizer, stepsInProgress } = services;
-  if (!hasSql(running)) return resultOfStep(await transact(backend, running, actionOf(running)));
+  if (!hasSql(running)) return transact(backend, running, actionOf(running)).then(replyOfStep);
   const { kind, transactionId } = running.request;
   if (kind === 'transaction-open') return openAndRun(services, running);
   if (kind === 'describe' && transactionId === undefined) return describe(authorizer, running, {});
@@ -65,11 +65,24 @@ export const runTransactionStep = async (
   const key = `${transactionId} ${running.caller.user}`;
   const other = stepsInProgress.get(key);
   if (other !== undefined) return refuseParallelStep(backend, running, other);
+  return runAlone(services, running, key);
+};
+
+const runAlone = async (services: StepServices, running: RunningSql, key: string) => {
+  const { backend, authorizer, stepsInProgress } = services;
   stepsInProgress.set(key, running);
   try {
-    if (kind === 'transaction-run') return await runStatements(services, running);
-    const state = await inspect(backend, running);
-    return await describe(authorizer, running, connectionOf(running, state));
+    if (running.request.kind === 'describe')
+      return await describe(
+        authorizer,
+        running,
+        connectionOf(running, await inspect(backend, running)),
+      );
+    const reply = await runOrInspect(services, running);
+    const ran = reply.kind === 'state' ? await runInspected(services, running, reply) : reply;
+    if (ran.kind === 'schema-changed') throw new SchemaChanged(ran.schemaIndex);
+    invariant(ran.kind === 'ran', 'a step with a revision must run or be refused');
+    return resultOfRun(ran);
   } finally {
     stepsInProgress.delete(key);
   }
@@ -94,16 +107,12 @@ const refuseParallelStep = async (
 };
 
 /** Statements that are refused, or whose schema changes meanwhile, are left to a later step. */
-const openAndRun = async (services: StepServices, running: RunningSql): Promise<DataResult> => {
-  const sql = await authorizeForCommittedSchema(services.authorizer, running);
-  const reply = await (sql === undefined
-    ? transact(services.backend, running, actionOf(running))
-    : run(services, running, sql));
-  const opened = resultOfStep(reply);
-  if (reply.kind !== 'opened' || reply.first === undefined) return opened;
-  const first = resultOfRun(running, reply.first);
-  return { ...first, json: Buffer.concat([opened.json, Buffer.from('\n'), first.json]) };
-};
+const openAndRun = (services: StepServices, running: RunningSql): Promise<DataReply> =>
+  andThen(authorizeForCommittedSchema(services.authorizer, running), (sql) =>
+    sql === undefined
+      ? transact(services.backend, running, actionOf(running))
+      : run(services, running, sql),
+  ).then(replyOfStep);
 
 /**
  * Few transactions change the schema, so a step is first authorized for the committed schema. If
@@ -111,26 +120,26 @@ const openAndRun = async (services: StepServices, running: RunningSql): Promise<
  * authorized again. Later steps of that transaction skip the first try, for which the reader would
  * have to undo the schema changes, and then apply them all again.
  */
-const runStatements = async (services: StepServices, running: RunningSql): Promise<DataResult> => {
+const runOrInspect = (services: StepServices, running: RunningSql): Promise<AcceptedReply> => {
   const { backend, authorizer, migration } = services;
-  const id = continuedId(running.request);
-  const guess =
-    migration.id === id ? undefined : await authorizeForCommittedSchema(authorizer, running);
-  let reply = await (guess === undefined
-    ? inspect(backend, running)
-    : run(services, running, guess));
-  if (reply.kind === 'state') {
-    migration.id = reply.prefix.length > 0 ? id : undefined;
-    const sql = await authorizeStep(authorizer, running, connectionOf(running, reply));
-    reply = await run(services, running, sql, reply.revision);
-  }
-  if (reply.kind === 'schema-changed') throw new SchemaChanged(reply.schemaIndex);
-  invariant(reply.kind === 'ran', 'a step with a revision must run or be refused');
-  return resultOfRun(running, reply);
+  if (migration.id === continuedId(running.request)) return inspect(backend, running);
+  return andThen(authorizeForCommittedSchema(authorizer, running), (guess) =>
+    guess === undefined ? inspect(backend, running) : run(services, running, guess),
+  );
 };
 
-const resultOfRun = ({ options }: RunningSql, { json, open }: RanReply): DataResult =>
-  resultOf(json, 0, !open && isHrana(options) ? 'the statement ended its transaction' : '');
+const runInspected = async (
+  services: StepServices,
+  running: RunningSql,
+  state: TransactionState,
+): Promise<AcceptedReply> => {
+  services.migration.id = state.prefix.length > 0 ? continuedId(running.request) : undefined;
+  const sql = await authorizeStep(services.authorizer, running, connectionOf(running, state));
+  return run(services, running, sql, state.revision);
+};
+
+const resultOfRun = ({ json, open }: RanReply): DataResult =>
+  open ? resultOf(json) : { ...resultOf(json), hasEndedTransaction: true };
 
 const isUnauthorized = (error: unknown): boolean =>
   error instanceof CodedError && isUnauthorizedSql(error.code);
@@ -153,19 +162,16 @@ const authorizeStep = async (
 };
 
 /** Undefined for a refusal: the transaction's own schema may allow what this one does not. */
-const authorizeForCommittedSchema = async (
-  authorizer: RequestAuthorizer,
-  running: RunningSql,
-): Promise<AuthorizedSql | undefined> => {
-  try {
-    return await authorizer.authorize(running, { prefix: [] });
-  } catch (error) {
-    if (isUnauthorized(error)) return undefined;
-    throw error;
-  }
-};
+const authorizeForCommittedSchema = (authorizer: RequestAuthorizer, running: RunningSql) =>
+  orElse<AuthorizedSql | undefined>(
+    () => authorizer.authorize(running, { prefix: [] }),
+    (error) => {
+      if (!isUnauthorized(error)) throw error;
+      return undefined;
+    },
+  );
 
-const run = async (
+const run = (
   { backend, recorder }: StepServices,
   running: RunningSql,
   sql: AuthorizedSql,
@@ -173,38 +179,35 @@ const run = async (
 ): Promise<AcceptedReply> => {
   const { request, options, caller } = running;
   const { claim, foreignKeys, isBulk } = request;
-  const statements = {
-    // In Hrana a failed statement undoes only what it would undo in SQLite.
-    command: await commandOf(caller, sql, { transaction: !isHrana(options) }),
-    frees: sql.frees,
-    render: options.render,
-    shown: { statements: sql.statements.length, text: recorder.describeLast(sql) },
-    ...timeoutsOf(running, sql, running.checkAccess()),
-  };
-  const action: TransactionAction =
-    request.kind === 'transaction-open'
-      ? openingOf(running, request, statements)
-      : {
-          kind: 'run',
-          id: continuedId(request),
-          credential: credentialIdOf(caller),
-          claim,
-          revision,
-          foreignKeys,
-          isBulk,
-          ...statements,
-        };
-  const startedMs = running.elapsedMs;
-  try {
-    const reply = await transact(backend, running, action);
-    const ran = reply.kind === 'opened' ? reply.first : reply;
-    if (ran?.kind === 'ran') recorder.record(caller.user, sql, 'writer', ran.costs);
-    return reply;
-  } catch (error) {
-    if (error instanceof CodedError)
-      recorder.recordRefusal(running, sql, 'writer', error, startedMs);
-    throw error;
-  }
+  // In a stream a failed statement undoes only what it would undo in SQLite.
+  return andThen(commandOf(caller, sql, { transaction: options.isStream !== true }), (command) => {
+    const statements = {
+      command,
+      frees: sql.frees,
+      render: options.render,
+      shown: { statements: sql.statements.length, text: recorder.describeLast(sql) },
+      ...timeoutsOf(running, sql, running.checkAccess()),
+    };
+    const action: TransactionAction =
+      request.kind === 'transaction-open'
+        ? openingOf(running, request, statements)
+        : {
+            kind: 'run',
+            id: continuedId(request),
+            credential: credentialIdOf(caller),
+            claim,
+            revision,
+            foreignKeys,
+            isBulk,
+            ...statements,
+          };
+    const startedMs = running.elapsedMs;
+    return transact(backend, running, action, (reply) => {
+      const ran = reply.kind === 'opened' ? reply.first : reply;
+      if (ran?.kind === 'ran') recorder.record(caller.user, sql, 'writer', ran.costs);
+      if (ran?.kind === 'refused') recorder.recordRefusal(running, sql, 'writer', ran, startedMs);
+    });
+  });
 };
 
 /** The result columns of a statement, or its error. @throws CodedError */
@@ -212,9 +215,9 @@ export const describe = async (
   authorizer: RequestAuthorizer,
   running: RunningSql,
   connection: AuthorizeOptions,
-): Promise<DataResult> => {
+): Promise<DataReply> => {
   const { description } = await authorizer.authorize(running, { ...connection, describe: true });
-  return jsonResult(description ?? []);
+  return { kind: 'described', description: description ?? [] };
 };
 
 const inspect = async (backend: Backend, running: RunningSql): Promise<TransactionState> => {
@@ -269,35 +272,32 @@ const actionOf = (running: RunningRequest): TransactionAction => {
     : { kind: 'rollback', id, claim };
 };
 
-const transact = async (
+/** @throws CodedError, also before it returns */
+const transact = (
   backend: Backend,
   running: RunningRequest,
   action: TransactionAction,
+  record?: (reply: TransactionReply) => void,
 ): Promise<AcceptedReply> => {
   const { user, requestId } = running.caller;
   running.enter('proposed');
   const step = { user, requestId, deadlineMs: proposeDeadlineMs, ...action };
-  const reply = await backend.transact(step);
-  // Hrana has an error code of its own for a transaction that ran out of time.
-  const timedOut = reply.kind === 'refused' && reply.expired === true && isHrana(running.options);
-  return accepted<AcceptedReply>(timedOut ? { ...reply, code: 'timeout' } : reply);
+  return backend.transact(step).then((reply) => {
+    record?.(reply);
+    // A stream has an error code of its own for a transaction that ran out of time.
+    const timedOut = reply.kind === 'refused' && reply.expired && running.options.isStream;
+    return accepted<AcceptedReply>(timedOut === true ? { ...reply, code: 'timeout' } : reply);
+  });
 };
 
-const resultOfStep = (reply: AcceptedReply): DataResult => {
+const replyOfStep = (reply: AcceptedReply): DataReply => {
   switch (reply.kind) {
     case 'opened':
-      return jsonResult({
-        id: reply.id,
-        idle_ms: reply.idleMs,
-        total_ms: reply.totalMs,
-        block_ms: reply.blockMs,
-      });
+      return { ...reply, first: reply.first && resultOfRun(reply.first) };
     case 'stream':
-      return resultOf(Buffer.from(reply.state));
     case 'committed':
-      return jsonResult({ state: 'committed', raft_index: reply.index }, reply.index);
     case 'rolled-back':
-      return jsonResult({ state: 'rolled_back' });
+      return reply;
     case 'state':
     case 'ran':
     case 'schema-changed':

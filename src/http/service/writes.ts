@@ -2,6 +2,7 @@
 
 import { createHash } from 'node:crypto';
 import { CodedError } from '#base/errors.ts';
+import { andThen } from '#base/io/awaitable.ts';
 import { releaseMemory } from '#base/io/garbage-collector.ts';
 import { loadRequestStatementsMax } from '#base/limits.ts';
 import type { Backend } from '#http/backend.ts';
@@ -22,7 +23,6 @@ import type { Caller } from './caller.ts';
 import {
   accepted,
   type DataResult,
-  isHrana,
   resultOf,
   SchemaChanged,
   type SqlRequest,
@@ -45,14 +45,10 @@ export const write = async (
   const key = request.idempotencyKey;
   const since =
     request.mark === undefined ? undefined : indexOfMark(request.mark, backend.view.history);
-  const idempotency =
-    key === undefined ? undefined : await inSlices(caller.user, idempotencyOf(running, key, since));
-  const encoding = commandOf(
-    caller,
-    sql,
-    request,
-    idempotency,
-    mustEndWithFailedTransaction(running),
+  const identified =
+    key === undefined ? undefined : inSlices(caller.user, idempotencyOf(running, key, since));
+  const encoding = andThen(identified, (idempotency) =>
+    commandOf(caller, sql, request, idempotency, mustEndWithFailedTransaction(running)),
   );
   const command = encoding instanceof Promise ? await encoding : encoding;
   // The writer is about to need the memory that encoding a long script has left behind.
@@ -92,7 +88,7 @@ export const write = async (
 /** A failure ends an atomic request or a single text anyway. libSQL's batches have conditions. */
 const mustEndWithFailedTransaction = ({ request, options }: RunningSql): true | undefined => {
   const runsOn = request.transaction !== true && request.statements.length > 1;
-  return (runsOn && !isHrana(options) && options.rqliteHabits !== true) || undefined;
+  return (runsOn && options.isStream !== true && options.rqliteHabits !== true) || undefined;
 };
 
 /** VACUUM replaces the database file, so it is an entry of its own, after the request's. */

@@ -19,7 +19,7 @@ import {
   holderOf,
   isReadOnly,
 } from '#protocol/forward.ts';
-import { refused } from '#protocol/write-request.ts';
+import { refused, withDoubt } from '#protocol/write-request.ts';
 import { ReadGate } from '#replication/read-gate.ts';
 import type { ApiServerStart, ViewPush } from './node-rpc.ts';
 import type { NodeService } from './node-service.ts';
@@ -44,10 +44,7 @@ const refusalOfCall = (error: Error): BackendRefusal =>
 const timedOut = (applied: BackendRefusal['applied']): BackendRefusal => ({
   kind: 'refused',
   code: 'timeout',
-  message:
-    applied === 'no'
-      ? 'the request timed out'
-      : 'the request timed out; whether it is applied is not known',
+  message: applied === 'no' ? 'the request timed out' : withDoubt('the request timed out', 'it is'),
   applied,
 });
 

@@ -10,7 +10,7 @@ import type { BackendProposal, ReapReply, SnapshotReply } from '#http/backend.ts
 import type { BackendRefusal, DoneReply, ReadIndexReply, ReportReply } from '#protocol/backend.ts';
 import { isProposable } from '#protocol/entry-data.ts';
 import type { Holder } from '#protocol/forward.ts';
-import { notLeader, refused, type WriteReply } from '#protocol/write-request.ts';
+import { notLeader, refused, type WriteReply, withDoubt } from '#protocol/write-request.ts';
 import type { TransactionReply, TransactionStep } from '#replication/transactions/transactions.ts';
 import { type AuditLog, createChildRecorder } from '#security/audit/audit-log.ts';
 import type { UserEntry } from '#security/auth/auth-file-schema.ts';
@@ -212,7 +212,7 @@ const forwardRequest = async (
     const message =
       refusal.applied === 'no'
         ? `the leader ${leader} cannot be reached: ${refusal.message}`
-        : `the leader ${leader} did not respond: ${refusal.message}; whether a write was applied is not known`;
+        : withDoubt(`the leader ${leader} did not respond: ${refusal.message}`, 'a write was');
     return { ...refusal, message };
   }
 };

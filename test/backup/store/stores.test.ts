@@ -380,7 +380,7 @@ test('a store file must be private and valid, and use TLS except on loopback', (
     path: join(directory, 'b'),
   });
   const invalid: readonly (readonly [unknown, RegExp])[] = [
-    ['{', /line 1: a key in double quotes is missing/],
+    ['{', /line 1: a comma or \} is missing/],
     ['[]', /must be an object/],
     [{ type: 'gcs' }, /"type" must be one of directory, s3/],
     [{ type: 'directory' }, /"path" is missing/],

@@ -4,6 +4,7 @@
 import type { FastifyRequest } from 'fastify';
 import { type CodedError, type ErrorCode, fullMessageOf } from '#base/errors.ts';
 import type { Awaitable } from '#base/io/awaitable.ts';
+import type { Sliced } from '#base/sliced.ts';
 import type { Charge } from '#http/memory-account.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import type { Caller } from '#http/service/caller.ts';
@@ -18,7 +19,6 @@ import type { FailureCode } from '#http/service/statement-counts.ts';
 import { inSlices, nextSlice, sliceMs } from '#http/time-slices.ts';
 import type { Holder } from '#protocol/forward.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import type { Sliced } from '#protocol/sliced.ts';
 import { sqlFailureCodeOf } from '#protocol/statement-cost.ts';
 import { refused, type WriteRefusal, withoutDoubt } from '#protocol/write-request.ts';
 import { libsqlFreshnessMs } from '#security/auth/user-limits.ts';

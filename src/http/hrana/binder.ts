@@ -85,7 +85,7 @@ export class Binder {
   /** Returns the statements of a text, and counts them against the limits of the request. */
   *parse(source: SqlSource): Sliced<readonly ClassifiedSql[] | Failure> {
     if (this.#tooLarge !== undefined) return this.#tooLarge;
-    const text = typeof source === 'string' ? source : this.#stream.storedSql(source);
+    const text = typeof source === 'string' ? source : this.#stream.connection.storedSql(source);
     if (text instanceof Failure) return text;
     this.#sqlCharacters += text.length;
     if (this.#sqlCharacters > this.#client.sqlCharactersMax)

@@ -72,7 +72,9 @@ export const refuseUnusedSetting = (
 ): Failure | undefined => {
   if (disablesForeignKeys(statements.at(-1))) return foreignKeysOffIneffective;
   if (!statements.some(isSetting)) return undefined;
-  const pragma = unusedSettings(statements.map(roleOf)).find((one) => stream.wouldChange(one));
+  const pragma = unusedSettings(statements.map(roleOf)).find((one) =>
+    stream.connection.wouldChange(one),
+  );
   if (pragma === undefined) return undefined;
   const { reason, hint } = unusedSettingRefusal(pragma, 'stream');
   return client.counted(new Failure('SQLITE_AUTH', `${reason}; ${hint}`), 'statement_refused');

@@ -2,7 +2,7 @@
 // as to /db/request, and forwards them to the leader.
 
 import type { FastifyRequest } from 'fastify';
-import { type CodedError, type ErrorCode, fullMessageOf } from '#base/errors.ts';
+import { type CodedError, fullMessageOf } from '#base/errors.ts';
 import type { Awaitable } from '#base/io/awaitable.ts';
 import type { Sliced } from '#base/sliced.ts';
 import type { Charge } from '#http/memory-account.ts';
@@ -23,29 +23,11 @@ import { sqlFailureCodeOf } from '#protocol/statement-cost.ts';
 import { refused, type WriteRefusal, withoutDoubt } from '#protocol/write-request.ts';
 import { libsqlFreshnessMs } from '#security/auth/user-limits.ts';
 import type { Attempt } from './attempt.ts';
-import { Failure } from './messages.ts';
+import { failureOf } from './failures.ts';
+import type { Failure } from './messages.ts';
 
 /** The data service's reply to a request of this kind. A stream takes a refusal as a value. */
 export type Answer<Kind extends DataRequest['kind']> = ReplyTo<Kind> | WriteRefusal;
-
-const libsqlCodes: Partial<Record<ErrorCode, string>> = {
-  unauthenticated: 'UNAUTHORIZED',
-  statement_refused: 'SQLITE_AUTH',
-  permission_denied: 'SQLITE_AUTH',
-  queue_full: 'SQLITE_BUSY',
-  database_locked: 'SQLITE_BUSY',
-  disk_full: 'SQLITE_FULL',
-  killed: 'SQLITE_INTERRUPT',
-  result_too_large: 'RESPONSE_TOO_LARGE',
-  transaction_ended: 'TRANSACTION_CLOSED',
-};
-
-/** Uses libSQL's code where there is one, and otherwise Stockade's in upper case. */
-export const failureOf = ({ code, message, applied }: WriteRefusal): Failure =>
-  new Failure(
-    libsqlCodes[code] ?? code.toUpperCase(),
-    applied === 'yes' ? `${message}; the write was applied` : message,
-  );
 
 const furtherRows: DataRequest = { kind: 'query', texts: [], statements: [] };
 

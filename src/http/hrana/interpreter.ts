@@ -29,9 +29,10 @@ import {
   renderEntries,
   renderResult,
 } from './results.ts';
+import type { PendingStep } from './saved-stream.ts';
 import { withScriptJoined, withWritesJoined } from './script-joining.ts';
 import { noOperation } from './sql-text.ts';
-import type { PendingStep, Stream } from './stream.ts';
+import type { Stream } from './stream.ts';
 
 /** What a transport puts around the response to a request. */
 export interface Envelope {
@@ -168,9 +169,9 @@ export class Interpreter {
       case 'describe':
         return this.#describe(request.sql, write);
       case 'store_sql':
-        return stream.storeSql(request.id, request.sql);
+        return stream.connection.storeSql(request.id, request.sql);
       case 'close_sql':
-        return void stream.closeSql(request.id);
+        return void stream.connection.storedTexts.delete(request.id);
       case 'get_autocommit': {
         // Python's client keeps this value after a failed COMMIT has closed its stream. If it were
         // false, the client would omit its next BEGIN, and each write would commit by itself.

@@ -1,7 +1,5 @@
-// A Hrana stream: the protocol's version of a SQLite connection. It has stored SQL texts, a few
-// pragmas and at most one transaction. Between HTTP requests the leader keeps what a baton cannot
-// carry, under a random key that serves one user once. A stream that can read without the leader is
-// kept by the API server that serves its reads. See docs/guides/orms.md.
+// A Hrana stream: the protocol's version of a SQLite connection. It runs statements, and follows
+// the state of its transaction, of which it has at most one. See docs/guides/orms.md.
 //
 // A baton that carries a transaction may have been used before, and only the leader can tell. To
 // ask first would cost a round trip while the writer is held. The stream's calls carry a *claim* to
@@ -10,72 +8,54 @@
 // or a used baton would appear to be valid.
 
 import { randomUUID } from 'node:crypto';
-import { CodedError, type ErrorCode } from '#base/errors.ts';
+import { CodedError } from '#base/errors.ts';
 import { unreachable } from '#base/invariant.ts';
 import { type Awaitable, andThen, inOrder } from '#base/io/awaitable.ts';
-import { cryptoRandom } from '#base/io/random.ts';
 import { firstStepBytesMax } from '#base/limits.ts';
-import { Pace, type Sliced } from '#base/sliced.ts';
 import { findUnsetCounter, mayCallCounters, type UnsetCounter } from '#db/sql/counter-calls.ts';
-import type { Pragma } from '#db/sql/pragmas.ts';
-import { isChange } from '#db/sql/unused-state.ts';
 import { isDenial, isUnauthorizedSql } from '#http/service/caller.ts';
-import {
-  type DataResult,
-  type Opened,
-  type RestOfResult,
-  type SqlRequest,
-  TextTable,
-} from '#http/service/data-request.ts';
-import { resultLostCode } from '#http/service/writes.ts';
-import type { Sql, Statement } from '#protocol/command.ts';
-import { type BatonClaim, firstBatonToken, holderOf, newRoutedId } from '#protocol/forward.ts';
+import type { DataResult, Opened, RestOfResult, SqlRequest } from '#http/service/data-request.ts';
+import type { Sql } from '#protocol/command.ts';
+import type { BatonClaim } from '#protocol/forward.ts';
 import { foreignKeyMessage, isForeignKeyFailure } from '#protocol/outcome.ts';
-import { bufferOf } from '#protocol/protobuf.ts';
 import { refused, type WriteRefusal } from '#protocol/write-request.ts';
 import { describeUnknownOutcome } from './attempt.ts';
-import {
-  type Baton,
-  type CarriedTransaction,
-  fitsInBaton,
-  type IdleState,
-  initialPragmas,
-  keysAsked,
-} from './batons.ts';
+import { type Baton, type IdleState, initialPragmas } from './batons.ts';
+import { ConnectionState, defaultPragmasOf } from './connection-state.ts';
 import {
   type ChangesSource,
   countersAfter,
   initialCounters,
   mayChangeRows,
-  type StreamCounters,
-  withCounters,
-  withOriginalColumnNames,
   writtenOf,
 } from './counters.ts';
-import { type Answer, type DataClient, failureOf } from './data-client.ts';
-import { Failure, type JsonOrFailure } from './messages.ts';
-import { decodeOutputs, emptyOutput, type Output, type OutputSink } from './results.ts';
+import type { Answer, DataClient } from './data-client.ts';
 import {
-  type BoundSql,
-  type ClassifiedSql,
-  estimatedBytesOf,
-  firstKeyword,
-  noOperation,
-} from './sql-text.ts';
-
-interface Transaction {
-  readonly id: string;
-  readonly readOnly: boolean;
-  /** total_changes() at BEGIN. */
-  readonly totalBefore: string;
-  /**
-   * The counters may have missed changes: a script reports only its last statement, and `OR FAIL`
-   * keeps rows without reporting them. Nodes of 1.6 know the field by this name.
-   */
-  readonly hasRunScript?: boolean | undefined;
-  /** The token for the next baton. Absent while that is still `firstBatonToken`. */
-  readonly token?: string;
-}
+  bareSavepoint,
+  beginFailure,
+  failureOf,
+  foreignKeyViolation,
+  readOnlyViolation,
+  rolledBack,
+  sqlError,
+  streamClosed,
+  syntaxError,
+  tooLarge,
+  transactionLost,
+  writeFailure,
+} from './failures.ts';
+import { Failure, type JsonOrFailure } from './messages.ts';
+import { type Chunk, drain, onlyOutputOf, outputsOf, outputsOfTransaction } from './outputs.ts';
+import { emptyOutput, type Output, type OutputSink } from './results.ts';
+import {
+  batonCarrying,
+  type PendingStep,
+  predictedBaton,
+  type SavedStream,
+  savedIn,
+  type Transaction,
+} from './saved-stream.ts';
+import { type BoundSql, type ClassifiedSql, estimatedBytesOf, firstKeyword } from './sql-text.ts';
 
 /**
  * In the states `lost` and `failed`, statements fail with `reason` until ROLLBACK. If the stream
@@ -97,16 +77,6 @@ type State =
   | { readonly kind: 'failed'; readonly reason: Failure };
 
 /**
- * A stream between requests, as JSON. It differs from `State` because its fields cannot change:
- * during an upgrade, a node of the previous release may resume it.
- */
-interface SavedStream extends IdleState {
-  readonly stored?: readonly (readonly [number, string])[];
-  readonly transaction?: Transaction | undefined;
-  readonly aborted?: { readonly code: string; readonly message: string } | undefined;
-}
-
-/**
  * The `transaction` of a response of `/db/pipeline`. `ended` means that it was lost, or could not
  * begin. The limits are the leader's `db.transaction*` settings, and come only with BEGIN.
  */
@@ -118,18 +88,6 @@ export interface TransactionStatus {
 }
 
 type TransactionLimits = Omit<TransactionStatus, 'state'>;
-
-/** The part of a read that one reply holds. */
-interface Chunk {
-  readonly outputs: readonly Output[];
-  readonly rest?: RestOfResult | undefined;
-}
-
-/** A step of a batch that has yet to run. */
-export interface PendingStep {
-  readonly sql: ClassifiedSql;
-  readonly isConditional: boolean;
-}
 
 interface SendOptions {
   /** A statement that fails undoes the others. */
@@ -144,46 +102,18 @@ interface SendOptions {
 const initialState: IdleState = { pragmas: initialPragmas, counters: initialCounters };
 const autocommit: State = { kind: 'autocommit' };
 
-const defaultPragmasOf = (client: DataClient): readonly string[] =>
-  client.startsWithoutForeignKeys ? [] : initialPragmas;
-
 const stateFrom = ({ transaction, aborted }: SavedStream): State => {
   if (aborted === undefined) return transaction ? { kind: 'open', transaction } : autocommit;
   const reason = new Failure(aborted.code, aborted.message);
   return transaction ? { kind: 'lost', transaction, reason } : { kind: 'failed', reason };
 };
 
-/** Both limits leave ample room for `@libsql/client`, which stores 30 texts of 5,000 characters. */
-const storedTextsMax = 150;
-const storedCharactersMax = 1024 * 1024;
 /** A saved stream of up to this many bytes is resumed without a charge to the memory account. */
 const smallStateLength = 32 * 1024;
 
 /** A COMMIT whose response was lost is repeated until the next leader knows its outcome. */
 const commitRetryMs = 200;
 const commitRetryMsMax = 20_000;
-
-const sqlError = (message: string): Failure => new Failure('SQLITE_ERROR', message);
-const syntaxError = (sql: ClassifiedSql): Failure =>
-  sqlError(`syntax error in ${firstKeyword(sql)}`);
-const readOnlyViolation = new Failure('SQLITE_READONLY', 'attempt to write a readonly database');
-const foreignKeyViolation = new Failure(
-  'SQLITE_CONSTRAINT',
-  foreignKeyMessage,
-  'SQLITE_CONSTRAINT_FOREIGNKEY',
-);
-const databaseLocked = new Failure('SQLITE_BUSY', 'database is locked');
-const streamClosed = new Failure('STREAM_CLOSED', 'The stream is closed; open a new one');
-const tooLarge = new Failure(
-  'RESPONSE_TOO_LARGE',
-  'Too many large results are unread; select fewer rows, or try again later',
-);
-const rolledBack = new Failure(
-  'TRANSACTION_CLOSED',
-  'A statement has rolled the transaction back, so this one did not run; roll back and start again',
-);
-const bareSavepoint = sqlError('savepoints need a transaction here; send BEGIN first');
-const undeliveredCodes: ReadonlySet<string> = new Set([tooLarge.code, resultLostCode]);
 
 /** An atomic request must leave no savepoint open, and its COMMIT fails if none is. */
 const releaseAllSavepoints: BoundSql = {
@@ -205,21 +135,14 @@ const notResumed = ({ code, message }: WriteRefusal): CodedError =>
  * After `resume`, any method that calls the leader may also throw what `checkBaton` does.
  */
 export class Stream {
-  #client: DataClient;
-  readonly #storedTexts: Map<number, string>;
-  /** The request-scoped pragmas that are on. */
-  #pragmas: readonly string[];
-  #counters: StreamCounters;
+  readonly connection: ConnectionState;
   #state: State;
   #isClosed = false;
   /** Set until the leader is known to have accepted the baton. */
   #claim: BatonClaim | undefined;
 
   private constructor(client: DataClient, saved: SavedStream) {
-    this.#client = client;
-    this.#storedTexts = new Map(saved.stored);
-    this.#pragmas = saved.pragmas;
-    this.#counters = saved.counters;
+    this.connection = new ConnectionState(client, saved, saved.stored);
     this.#state = stateFrom(saved);
   }
 
@@ -236,22 +159,16 @@ export class Stream {
    */
   static async resume(client: DataClient, { key, state, transaction }: Baton): Promise<Stream> {
     let stream = key === undefined ? undefined : await Stream.#take(client, key);
-    if (transaction !== undefined) stream ??= Stream.#carriedIn(client, transaction);
+    if (stream === undefined && transaction !== undefined) {
+      const nextToken = randomUUID();
+      stream = new Stream(client, savedIn(transaction, nextToken));
+      stream.#claim = { token: transaction.token, nextToken, repeatsCommit: false };
+    }
     if (state !== undefined) stream ??= new Stream(client, state);
     if (stream === undefined) throw new ExpiredBaton();
     // The user may have been given table rules since it turned foreign keys off.
-    if (!stream.#foreignKeys && client.checkForeignKeysOff() !== undefined)
+    if (!stream.connection.foreignKeys && client.checkForeignKeysOff() !== undefined)
       throw new ExpiredBaton();
-    return stream;
-  }
-
-  static #carriedIn(client: DataClient, carried: CarriedTransaction): Stream {
-    const { id, token, totalBefore, hasRunScript, pragmas, counters } = carried;
-    const nextToken = randomUUID();
-    const transaction = { id, readOnly: false, totalBefore, hasRunScript, token: nextToken };
-    const stored = carried.stored.map((text) => [text.id, text.sql] as const);
-    const stream = new Stream(client, { pragmas, counters, stored, transaction });
-    stream.#claim = { token, nextToken, repeatsCommit: false };
     return stream;
   }
 
@@ -314,12 +231,14 @@ export class Stream {
     // so. The client still expects a transaction then, so its later statements must go on failing.
     const wasRolledBackBySql = this.#abortReason?.code === rolledBack.code;
     if (!wasRolledBackBySql) this.noteAutocommit();
-    const baton = sentBaton ?? this.#transactionBaton() ?? this.batonBefore([]);
+    const open = this.#state.kind === 'open' ? this.#state.transaction : undefined;
+    const baton =
+      sentBaton ?? (open && batonCarrying(this.connection, open)) ?? this.batonBefore([]);
     if (baton.key === undefined) return baton;
     const saved: SavedStream = {
-      stored: [...this.#storedTexts],
-      pragmas: this.#pragmas,
-      counters: this.#counters,
+      stored: [...this.connection.storedTexts],
+      pragmas: this.connection.pragmas,
+      counters: this.connection.counters,
       transaction: this.#transaction,
       aborted: this.#abortReason,
     };
@@ -332,62 +251,19 @@ export class Stream {
     });
   }
 
-  /** Undefined unless the stream holds the writer, and a baton can carry all of its state. */
-  #transactionBaton(): Baton | undefined {
-    if (this.#state.kind !== 'open') return undefined;
-    const {
-      id,
-      readOnly,
-      totalBefore,
-      hasRunScript,
-      token = firstBatonToken,
-    } = this.#state.transaction;
-    if (readOnly) return undefined;
-    const stored = Array.from(this.#storedTexts, ([sqlId, sql]) => ({ id: sqlId, sql }));
-    const pragmas = [...this.#pragmas];
-    const counters = this.#counters;
-    const transaction: CarriedTransaction = { id, token, totalBefore, pragmas, counters, stored };
-    if (hasRunScript) transaction.hasRunScript = true;
-    return fitsInBaton(transaction) ? { transaction } : undefined;
-  }
-
   /** Continues with another request of the same WebSocket. */
   servedBy(client: DataClient): this {
-    this.#client = client;
+    this.connection.client = client;
     return this;
   }
 
-  /**
-   * Chooses a baton before `steps` have run, which must be right whatever their results are. If the
-   * state cannot be predicted or carried, the baton has a key, under which `suspend` saves it.
-   */
-  batonBefore(steps: readonly PendingStep[]): Baton {
-    const startsInAutocommit = this.#state === autocommit;
-    let endsInAutocommit = startsInAutocommit;
-    for (const { sql, isConditional } of steps) {
-      const endsTransaction = sql.kind === 'commit' || sql.kind === 'rollback';
-      if (sql.kind === 'begin') endsInAutocommit = false;
-      else if (endsTransaction && !isConditional) endsInAutocommit = true;
-    }
-    const setsPragma = steps.some(({ sql }) => sql.kind === 'setting' && sql.isOn !== undefined);
-    if (!endsInAutocommit || setsPragma || this.#storedTexts.size > 0)
-      return { key: this.#newKey() };
-
-    const pragmas = this.#pragmas;
-    const staysUnchanged = startsInAutocommit && steps.every(({ sql }) => sql.kind === 'read');
-    if (staysUnchanged) return { state: { pragmas, counters: this.#counters } };
-    // Only the counters are unknown, so the stream can go on even if its key expires. They restart
-    // at 0 then: a step may insert a row, after which the present rowid would name the wrong one.
-    return { key: this.#newKey(), state: { pragmas, counters: initialCounters } };
+  get #client(): DataClient {
+    return this.connection.client;
   }
 
-  /**
-   * The key decides where the state is kept: with the server that the next request needs anyway.
-   */
-  #newKey(): string {
-    const id = this.#transaction?.id;
-    const holder = id === undefined ? this.#client.localHolder : holderOf(id);
-    return holder === undefined ? randomUUID() : newRoutedId(holder, cryptoRandom);
+  /** A baton that will be right after `steps`. Pass it to `suspend` once they have run. */
+  batonBefore(steps: readonly PendingStep[]): Baton {
+    return predictedBaton(this.connection, this.#transaction, this.#state === autocommit, steps);
   }
 
   /** Rolls back an open transaction, and makes later statements fail with STREAM_CLOSED. */
@@ -445,35 +321,6 @@ export class Stream {
     return 'reason' in this.#state ? this.#state.reason : undefined;
   }
 
-  /** Whether a setting has a value that neither this stream nor a new one has. */
-  wouldChange(pragma: Pragma): boolean {
-    return isChange(pragma, this.#pragmas) && isChange(pragma, defaultPragmasOf(this.#client));
-  }
-
-  /** The text that `storeSql` has stored under `id`, or SQL_NOT_FOUND. */
-  storedSql(id: number): string | Failure {
-    return (
-      this.#storedTexts.get(id) ?? new Failure('SQL_NOT_FOUND', `No SQL text has the id ${id}`)
-    );
-  }
-
-  /** Keeps a text until `closeSql`. It can fail with SQL_EXISTS or SQL_STORE_TOO_MANY. */
-  storeSql(id: number, text: string): Failure | undefined {
-    if (this.#storedTexts.has(id)) return new Failure('SQL_EXISTS', `The SQL id ${id} is in use`);
-    let characters = text.length;
-    for (const other of this.#storedTexts.values()) characters += other.length;
-    if (this.#storedTexts.size >= storedTextsMax || characters > storedCharactersMax) {
-      const limits = `${storedTextsMax} SQL texts and ${storedCharactersMax} characters`;
-      return new Failure('SQL_STORE_TOO_MANY', `A stream stores at most ${limits}; send close_sql`);
-    }
-    this.#storedTexts.set(id, text);
-    return undefined;
-  }
-
-  closeSql(id: number): void {
-    this.#storedTexts.delete(id);
-  }
-
   /** Runs one statement. A read may have many outputs. */
   execute(statement: BoundSql, sink: OutputSink): Awaitable<unknown> {
     const result = this.#resultUnlessRead(statement);
@@ -489,7 +336,7 @@ export class Stream {
     const canBegin = this.noteAutocommit() && this.closedError === undefined;
     const beginAlone = async () => [(await this.#resultUnlessRead(begin)) ?? emptyOutput];
     // The stream's pragmas have to run between BEGIN and the first statement.
-    if (!canBegin || !mayGoWithBegin(first) || this.#pragmaStatements().length > 0)
+    if (!canBegin || !mayGoWithBegin(first) || this.connection.pragmaStatements().length > 0)
       return beginAlone();
     // If the stream refused `first`, BEGIN would get the error.
     return andThen(this.#findUnsetCounter([first]), (unset) =>
@@ -526,7 +373,8 @@ export class Stream {
       case 'malformed':
         return this.#client.counted(syntaxError(sql));
       case 'setting':
-        if (this.isAutocommit && sql.isOn !== undefined) return this.#setPragma(sql.name, sql.isOn);
+        if (this.isAutocommit && sql.isOn !== undefined)
+          return this.connection.setPragma(sql.name, sql.isOn);
         return holdsWriter ? this.#runStep(statement) : undefined;
       case 'savepoint':
         if (this.isAutocommit) return this.#client.counted(bareSavepoint);
@@ -556,7 +404,9 @@ export class Stream {
     if (this.closedError !== undefined) return sink(this.closedError);
     if (statements.some(({ sql }) => sql.kind === 'write' || sql.kind === 'savepoint')) {
       if (isReadOnly) return sink(this.#client.counted(readOnlyViolation));
-      return inOrder(await this.#writeAtomically(statements), sink);
+      const hasSavepoints = statements.some(({ sql }) => sql.kind === 'savepoint');
+      const sent = hasSavepoints ? [...statements, releaseAllSavepoints] : statements;
+      return inOrder(outputsOfTransaction(await this.#write(sent, true), statements.length), sink);
     }
     await sink(emptyOutput);
     let hasFailed = false;
@@ -569,33 +419,6 @@ export class Stream {
       this.#endTransaction();
     }
     return hasFailed ? undefined : sink(emptyOutput);
-  }
-
-  /** Returns the outputs for `executeAtomically`. Those of BEGIN and COMMIT are empty. */
-  async #writeAtomically(statements: readonly BoundSql[]): Promise<readonly Output[]> {
-    const hasSavepoints = statements.some(({ sql }) => sql.kind === 'savepoint');
-    const sent = hasSavepoints ? [...statements, releaseAllSavepoints] : statements;
-    const results = await this.#write(sent, true);
-    // A deferred foreign key has failed the commit, and the writer has discarded the results. Empty
-    // ones stand in for them, so that the client sees the error at COMMIT, as in SQLite.
-    if (results === foreignKeyViolation)
-      return [emptyOutput, ...statements.map(() => emptyOutput), results];
-    if (results instanceof Failure) return [results];
-    // A statement whose result cannot be delivered has still succeeded. Stopping there would report
-    // a rollback of a transaction that has committed.
-    const failedIndex = results.findIndex(
-      (result) => result instanceof Failure && !undeliveredCodes.has(result.code),
-    );
-    // `@libsql/client` handles only one error of a batch. Another would be an unhandled rejection,
-    // which ends the application's process.
-    const reportedIndex =
-      failedIndex >= 0 ? failedIndex : results.findIndex((result) => result instanceof Failure);
-    const outputs = results.map((result, at) =>
-      result instanceof Failure && at !== reportedIndex ? emptyOutput : result,
-    );
-    return failedIndex < 0
-      ? [emptyOutput, ...outputs.slice(0, statements.length), emptyOutput]
-      : [emptyOutput, ...outputs.slice(0, failedIndex + 1)];
   }
 
   /** Returns Hrana's DescribeResult as JSON. `parameters` are from `parameterNames`. */
@@ -643,106 +466,16 @@ export class Stream {
     return outputs[0];
   }
 
-  get #foreignKeys(): boolean {
-    return this.#pragmas.includes('foreign_keys');
-  }
-
-  /** The value that replaces `db.foreignKeys` for this stream's calls, if any. */
-  get #foreignKeysOverride(): boolean | undefined {
-    if (this.#foreignKeys) return true;
-    // Table rules can forbid an explicit false, even where the cluster has foreign keys off anyway.
-    return this.#client.startsWithoutForeignKeys ? undefined : false;
-  }
-
-  #setPragma(name: string, isOn: boolean): Output {
-    const denial =
-      name === 'foreign_keys' && !isOn ? this.#client.checkForeignKeysOff() : undefined;
-    if (denial !== undefined) return denial;
-    const others = this.#pragmas.filter((other) => other !== name);
-    this.#pragmas = isOn ? [...others, name] : others;
-    if (name === 'foreign_keys' && isOn) this.#askForKeys();
-    return emptyOutput;
-  }
-
-  /** See `SqlRequest`. */
-  get #guardsReplace(): true | undefined {
-    return (this.#client.guardsReplace && !this.#pragmas.includes(keysAsked)) || undefined;
-  }
-
-  #askForKeys(): void {
-    if (this.#guardsReplace) this.#pragmas = [...this.#pragmas, keysAsked];
-  }
-
-  /**
-   * Every log entry starts with default pragmas, so the stream's own have to precede its SQL.
-   * `foreign_keys` is a field of the request instead, because a transaction ignores that pragma.
-   */
-  #pragmaStatements(): BoundSql[] {
-    const names = this.#pragmas.filter((name) => name !== 'foreign_keys' && name !== keysAsked);
-    return names.map((name) => ({ sql: { kind: 'read', text: `PRAGMA ${name} = ON` }, args: [] }));
-  }
-
-  /** Returns the text to send, and records a pragma that is set inside a transaction. */
-  #translateSetting(sql: Extract<ClassifiedSql, { readonly kind: 'setting' }>): string {
-    const { name, isOn } = sql;
-    // Only the stream knows the value. A reader's connection would report its own default.
-    if (isOn === undefined) return `SELECT ${Number(this.#pragmas.includes(name))} AS ${name}`;
-    if (name === 'foreign_keys' && isOn) this.#askForKeys();
-    // As in SQLite, this one changes nothing inside a transaction.
-    if (name === 'foreign_keys') return noOperation.text;
-    this.#setPragma(name, isOn);
-    return sql.text;
-  }
-
-  /** Converts statements for the data service, with the stream's pragmas and counters filled in. */
-  *#translateAll(bound: readonly BoundSql[], firstSource: ChangesSource): Sliced<Sql> {
-    let changesFrom = firstSource;
-    const { rowid, changes, total } = this.#counters;
-    const counters = { rowid, changes, total: this.#transaction?.totalBefore ?? total };
-    // A batch can name one large stored text many times, which should be rewritten only once.
-    const indexes = new Map<ClassifiedSql, number>();
-    const table = new TextTable();
-    const statements: Statement[] = [];
-    const pace = new Pace();
-    for (const { sql, args } of bound) {
-      let textIndex = indexes.get(sql);
-      // A pragma is translated each time, because its value can change within the batch.
-      if (sql.kind === 'setting') textIndex = table.indexOf(this.#translateSetting(sql));
-      else textIndex ??= table.indexOf(yield* withCounters(sql, counters, changesFrom));
-      indexes.set(sql, textIndex);
-      statements.push({ text: textIndex, positional: args, named: [] });
-      if (changesFrom === 'stream' && statements.length < bound.length && mayChangeRows(sql)) {
-        changesFrom = 'connection';
-        indexes.clear();
-      }
-      const estimatedTokens = sql.text.length >> 2;
-      if (pace.isDue(1 + estimatedTokens)) yield;
-    }
-    return { texts: table.texts, statements };
-  }
-
   /** Runs reads in one snapshot, up to the first that fails. Fetches rows as they are taken. */
   #read(statements: readonly BoundSql[], hasUserLevel: boolean, sink: OutputSink) {
+    // Only the outputs are charged, so nothing that waits for a slow client may keep a reply.
+    const chunkOf = (reply: Answer<'query'>) => this.#chunkOf(reply);
+    const fetch = (rest: RestOfResult) => this.#client.fetch(rest).then(chunkOf);
     return this.#send('query', statements, { hasUserLevel }).then((reply) =>
-      andThen(this.#chunkOf(reply), (chunk) =>
-        chunk.rest === undefined ? inOrder(chunk.outputs, sink) : this.#readRest(chunk, sink),
+      andThen(chunkOf(reply), (chunk) =>
+        chunk.rest === undefined ? inOrder(chunk.outputs, sink) : drain(chunk, fetch, sink),
       ),
     );
-  }
-
-  async #readRest(chunk: Chunk, sink: OutputSink): Promise<void> {
-    const close = chunk.rest?.close;
-    try {
-      for (;;) {
-        await inOrder(chunk.outputs, sink);
-        if (chunk.rest === undefined) return;
-        // A variable here would keep the raw reply in memory for as long as a slow client leaves
-        // this function suspended, although only the outputs are charged.
-        chunk = await this.#client.fetch(chunk.rest).then((reply) => this.#chunkOf(reply));
-      }
-    } finally {
-      close?.();
-    }
   }
 
   #chunkOf(reply: Answer<'query'>): Awaitable<Chunk> {
@@ -751,8 +484,8 @@ export class Stream {
       const failure = outputs.find((output) => output instanceof Failure);
       if (failure === undefined) return { outputs, rest };
       if (this.isAutocommit) this.#client.attempt?.noteFailedRead(failure.message);
-      // The next chunk continues the last result. If `#admit` has replaced that with a failure,
-      // its remaining rows would be taken for the result of the next statement.
+      // The next chunk continues the last result. If a lack of memory has replaced that with a
+      // failure, its remaining rows would be taken for the result of the next statement.
       rest?.close();
       return { outputs: outputs.slice(0, outputs.indexOf(failure) + 1) };
     });
@@ -760,18 +493,12 @@ export class Stream {
 
   #outputsOfRead(reply: Answer<'query'>): Awaitable<readonly Output[]> {
     if (reply.kind === 'refused') return [this.#handleReadRefusal(reply)];
-    return reply.error === '' ? this.#outputsOf(reply.json, false) : [sqlError(reply.error)];
-  }
-
-  #outputsOf(json: Uint8Array, isWrite: boolean): Awaitable<readonly Output[]> {
-    return this.#client.inSlices(
-      decodeOutputs(bufferOf(json), (output) => this.#admit(output, isWrite)),
-    );
+    return reply.error === '' ? outputsOf(this.#client, reply, false) : [sqlError(reply.error)];
   }
 
   /** Runs statements, of which at least one writes, outside a transaction. */
   #write(statements: readonly BoundSql[], atomic: boolean): Promise<readonly Output[] | Failure> {
-    const pragmas = this.#pragmaStatements();
+    const pragmas = this.connection.pragmaStatements();
     return this.#send('request', pragmas.concat(statements), { atomic }).then((reply) =>
       this.#outputsOfWrite(statements, pragmas.length, reply),
     );
@@ -791,16 +518,19 @@ export class Stream {
       reply.rest.close();
       return tooLarge;
     }
-    const { json, error } = reply;
+    const { error } = reply;
     if (error === foreignKeyMessage) return foreignKeyViolation;
-    return andThen(this.#outputsOf(json, true), (outputs) => {
+    return andThen(outputsOf(this.#client, reply, true), (outputs) => {
       const results = outputs.slice(pragmaCount);
-      return andThen(this.#client.inSlices(this.#updateCounters(statements, results)), () => {
-        if (error === '') return results;
-        // A script that fails between its BEGIN and COMMIT has two errors: that of the statement,
-        // and that of the unfinished transaction. The first is the cause.
-        return results.find((result) => result instanceof Failure) ?? sqlError(error);
-      });
+      return andThen(
+        this.#client.inSlices(this.connection.updateCounters(statements, results)),
+        () => {
+          if (error === '') return results;
+          // A script that fails between its BEGIN and COMMIT has two errors: that of the statement,
+          // and that of the unfinished transaction. The first is the cause.
+          return results.find((result) => result instanceof Failure) ?? sqlError(error);
+        },
+      );
     });
   }
 
@@ -816,7 +546,7 @@ export class Stream {
 
   /** Until the transaction changes a row, its connection does not know the stream's changes(). */
   get #changesSource(): ChangesSource {
-    const isUnchanged = this.#counters.total === this.#transaction?.totalBefore;
+    const isUnchanged = this.connection.counters.total === this.#transaction?.totalBefore;
     return isUnchanged && !this.#transaction?.hasRunScript ? 'stream' : 'connection';
   }
 
@@ -832,8 +562,8 @@ export class Stream {
     const changesFrom = this.#changesSource;
     const reply = await this.#send('transaction-run', statements, { changesFrom, isBulk: true });
     if (reply.kind === 'refused') return [this.#handleStepRefusal(reply)];
-    const outputs = await this.#outputsOf(reply.json, true);
-    await this.#client.inSlices(this.#updateCounters(statements, outputs));
+    const outputs = await outputsOf(this.#client, reply, true);
+    await this.#client.inSlices(this.connection.updateCounters(statements, outputs));
     this.#endStep(statements[outputs.length - 1]?.sql, outputs.at(-1), reply);
     const failedAt = outputs.findIndex((output) => output instanceof Failure);
     if (failedAt < 0 || failedAt === outputs.length - 1) return outputs;
@@ -844,9 +574,9 @@ export class Stream {
   }
 
   #outputOfStep(sql: ClassifiedSql, reply: DataResult): Awaitable<Output> {
-    return andThen(this.#outputsOf(reply.json, sql.kind === 'write'), (outputs) => {
+    return andThen(outputsOf(this.#client, reply, sql.kind === 'write'), (outputs) => {
       const output = onlyOutputOf(outputs);
-      this.#counters = countersAfter(this.#counters, sql, output);
+      this.connection.counters = countersAfter(this.connection.counters, sql, output);
       this.#endStep(sql, output, reply);
       return output;
     });
@@ -862,41 +592,18 @@ export class Stream {
     if (reply.hasEndedTransaction) this.#endTransaction({ kind: 'failed', reason: rolledBack });
   }
 
-  *#updateCounters(statements: readonly BoundSql[], results: readonly Output[]): Sliced<void> {
-    const pace = new Pace();
-    for (const [at, { sql }] of statements.entries()) {
-      const result = results[at];
-      if (result !== undefined) this.#counters = countersAfter(this.#counters, sql, result);
-      if (pace.isDue()) yield;
-    }
-  }
-
-  /** Reserves memory for an output, or replaces it with an error. */
-  #admit(output: Output, isWrite: boolean): Output {
-    // Without the note, a client would take the write to have failed, and might repeat it.
-    const note = isWrite ? '; the statement was executed, and this error undoes nothing' : '';
-    if (output instanceof Failure) {
-      const { code, message } = output;
-      if (code === tooLarge.code) return new Failure(code, message + note);
-      return this.#client.reserve(message.length)
-        ? output
-        : new Failure(code, 'The error message is too large', output.extended_code);
-    }
-    const { cols, rows, counts } = output;
-    if (!this.#client.reserve(rows.length + (cols?.length ?? 0)))
-      return new Failure(tooLarge.code, tooLarge.message + note);
-    return { cols: cols && withOriginalColumnNames(cols), rows, counts };
-  }
-
   async #begin(isReadOnly: boolean): Promise<Output> {
     if (!this.isAutocommit)
       return this.#client.counted(sqlError('cannot start a transaction within a transaction'));
     const reply = await (isReadOnly
       ? this.#client.send({ kind: 'read-begin' }, true)
-      : this.#client.send({ kind: 'transaction-open', foreignKeys: this.#foreignKeysOverride }));
+      : this.#client.send({
+          kind: 'transaction-open',
+          foreignKeys: this.connection.foreignKeysOverride,
+        }));
     if (reply.kind === 'refused') return this.#abort(beginFailure(reply));
     this.#enterTransaction(reply, isReadOnly);
-    const pragmas = this.#pragmaStatements();
+    const pragmas = this.connection.pragmaStatements();
     if (isReadOnly || pragmas.length === 0) return emptyOutput;
     const pragmaReply = await this.#send('transaction-run', pragmas);
     return pragmaReply.kind === 'refused' ? this.#abort(transactionLost(pragmaReply)) : emptyOutput;
@@ -904,7 +611,7 @@ export class Stream {
 
   #enterTransaction({ id, idleMs, totalMs, blockMs }: Opened, isReadOnly: boolean): void {
     const limits = { idle_ms: idleMs, total_ms: totalMs, block_ms: blockMs };
-    const transaction = { id, readOnly: isReadOnly, totalBefore: this.#counters.total };
+    const transaction = { id, readOnly: isReadOnly, totalBefore: this.connection.counters.total };
     this.#state = { kind: 'open', transaction, limits };
   }
 
@@ -962,7 +669,7 @@ export class Stream {
   #endTransaction(next = autocommit): void {
     this.#state = next;
     // SQLite turns this pragma off at the end of every transaction.
-    this.#setPragma('defer_foreign_keys', false);
+    this.connection.setPragma('defer_foreign_keys', false);
   }
 
   #handleReadRefusal(refusal: WriteRefusal): Failure {
@@ -1030,7 +737,7 @@ export class Stream {
     // After a script, the transaction's connection may know more than the stream.
     if (this.#transaction?.hasRunScript || !bound.some(callsCounters)) return undefined;
     const texts = bound.map(({ sql }) => sql.text);
-    return this.#client.inSlices(findUnsetCounter(texts, writtenOf(this.#counters)));
+    return this.#client.inSlices(findUnsetCounter(texts, writtenOf(this.connection.counters)));
   }
 
   #translateAndSend<Kind extends SqlRequest['kind']>(
@@ -1039,7 +746,10 @@ export class Stream {
     options: SendOptions,
   ): Promise<Answer<Kind>> {
     const { changesFrom = 'stream' } = options;
-    const translation = this.#client.inSlices(this.#translateAll(bound, changesFrom));
+    const total = this.#transaction?.totalBefore ?? this.connection.counters.total;
+    const translation = this.#client.inSlices(
+      this.connection.translateAll(bound, changesFrom, total),
+    );
     return andThen(translation, (sql) => this.#sendSql(kind, sql, options));
   }
 
@@ -1050,8 +760,8 @@ export class Stream {
   ): Promise<Answer<Kind>> {
     const { atomic: transaction = false, hasUserLevel = false, isBulk } = options;
     const transactionId = this.#transaction?.id;
-    const foreignKeys = this.#foreignKeysOverride;
-    const guardsReplace = this.#guardsReplace;
+    const foreignKeys = this.connection.foreignKeysOverride;
+    const guardsReplace = this.connection.guardsReplace;
     const claim = this.#claim;
     const request = {
       kind,
@@ -1079,9 +789,6 @@ export class Stream {
 
 const callsCounters = ({ sql }: BoundSql): boolean => mayCallCounters(sql.text);
 
-const onlyOutputOf = (results: readonly Output[] | Failure): Output =>
-  results instanceof Failure ? results : (results[0] ?? emptyOutput);
-
 /**
  * Whether the leader is likely to run a statement with BEGIN. An estimate of the size is enough:
  * the leader skips a statement that is too large, and that is then sent again by itself.
@@ -1091,41 +798,3 @@ const mayGoWithBegin = (statement: BoundSql): boolean => {
   if (kind !== 'read' && kind !== 'write' && kind !== 'savepoint') return false;
   return estimatedBytesOf(statement) <= firstStepBytesMax;
 };
-
-/** After too long a wait for the writer, the code is SQLITE_BUSY, which clients know to retry. */
-const writeFailure = (refusal: WriteRefusal): Failure =>
-  refusal.code === 'timeout' && refusal.applied === 'no' ? databaseLocked : failureOf(refusal);
-
-const beginFailure = (refusal: WriteRefusal): Failure => {
-  // This is about the statement that went with BEGIN. It gets the same error as if sent by itself.
-  if (refusal.code === 'statement_too_expensive') return transactionLost(refusal);
-  // The outcome is never in doubt: even if the transaction has begun, no client has its ID to
-  // commit.
-  return writeFailure({ ...refusal, applied: 'no' });
-};
-
-const lossCodes: Partial<Record<ErrorCode, string>> = {
-  timeout: 'TRANSACTION_TIMEOUT',
-  unauthenticated: 'UNAUTHORIZED',
-};
-
-/**
- * A transaction has exceeded a limit on its own size or CPU time. A retry would only hold the
- * writer again, and fail in the same way.
- */
-const ownLimitCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
-  'body_too_large',
-  'result_too_large',
-  'statement_too_expensive',
-]);
-
-const transactionLost = ({ code, message }: WriteRefusal): Failure =>
-  ownLimitCodes.has(code)
-    ? new Failure(
-        'TRANSACTION_TOO_LARGE',
-        `Nothing of this transaction was committed, and it would exceed the same limit again; roll back, and do the work in smaller transactions (${message})`,
-      )
-    : new Failure(
-        lossCodes[code] ?? 'TRANSACTION_CLOSED',
-        `Nothing of this transaction was committed; roll back and start again (${message})`,
-      );

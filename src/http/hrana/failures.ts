@@ -1,0 +1,88 @@
+// The errors of a stream's statements: their codes, on which clients and ORMs act, and their words.
+
+import type { ErrorCode } from '#base/errors.ts';
+import { foreignKeyMessage } from '#protocol/outcome.ts';
+import type { WriteRefusal } from '#protocol/write-request.ts';
+import { Failure } from './messages.ts';
+import { type ClassifiedSql, firstKeyword } from './sql-text.ts';
+
+export const sqlError = (message: string): Failure => new Failure('SQLITE_ERROR', message);
+export const syntaxError = (sql: ClassifiedSql): Failure =>
+  sqlError(`syntax error in ${firstKeyword(sql)}`);
+export const readOnlyViolation = new Failure(
+  'SQLITE_READONLY',
+  'attempt to write a readonly database',
+);
+export const foreignKeyViolation = new Failure(
+  'SQLITE_CONSTRAINT',
+  foreignKeyMessage,
+  'SQLITE_CONSTRAINT_FOREIGNKEY',
+);
+const databaseLocked = new Failure('SQLITE_BUSY', 'database is locked');
+export const streamClosed = new Failure('STREAM_CLOSED', 'The stream is closed; open a new one');
+export const tooLarge = new Failure(
+  'RESPONSE_TOO_LARGE',
+  'Too many large results are unread; select fewer rows, or try again later',
+);
+export const rolledBack = new Failure(
+  'TRANSACTION_CLOSED',
+  'A statement has rolled the transaction back, so this one did not run; roll back and start again',
+);
+export const bareSavepoint = sqlError('savepoints need a transaction here; send BEGIN first');
+
+const libsqlCodes: Partial<Record<ErrorCode, string>> = {
+  unauthenticated: 'UNAUTHORIZED',
+  statement_refused: 'SQLITE_AUTH',
+  permission_denied: 'SQLITE_AUTH',
+  queue_full: 'SQLITE_BUSY',
+  database_locked: 'SQLITE_BUSY',
+  disk_full: 'SQLITE_FULL',
+  killed: 'SQLITE_INTERRUPT',
+  result_too_large: 'RESPONSE_TOO_LARGE',
+  transaction_ended: 'TRANSACTION_CLOSED',
+};
+
+/** Uses libSQL's code where there is one, and otherwise Stockade's in upper case. */
+export const failureOf = ({ code, message, applied }: WriteRefusal): Failure =>
+  new Failure(
+    libsqlCodes[code] ?? code.toUpperCase(),
+    applied === 'yes' ? `${message}; the write was applied` : message,
+  );
+
+/** After too long a wait for the writer, the code is SQLITE_BUSY, which clients know to retry. */
+export const writeFailure = (refusal: WriteRefusal): Failure =>
+  refusal.code === 'timeout' && refusal.applied === 'no' ? databaseLocked : failureOf(refusal);
+
+export const beginFailure = (refusal: WriteRefusal): Failure => {
+  // This is about the statement that went with BEGIN. It gets the same error as if sent by itself.
+  if (refusal.code === 'statement_too_expensive') return transactionLost(refusal);
+  // The outcome is never in doubt: even if the transaction has begun, no client has its ID to
+  // commit.
+  return writeFailure({ ...refusal, applied: 'no' });
+};
+
+const lossCodes: Partial<Record<ErrorCode, string>> = {
+  timeout: 'TRANSACTION_TIMEOUT',
+  unauthenticated: 'UNAUTHORIZED',
+};
+
+/**
+ * A transaction has exceeded a limit on its own size or CPU time. A retry would only hold the
+ * writer again, and fail in the same way.
+ */
+const ownLimitCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
+  'body_too_large',
+  'result_too_large',
+  'statement_too_expensive',
+]);
+
+export const transactionLost = ({ code, message }: WriteRefusal): Failure =>
+  ownLimitCodes.has(code)
+    ? new Failure(
+        'TRANSACTION_TOO_LARGE',
+        `Nothing of this transaction was committed, and it would exceed the same limit again; roll back, and do the work in smaller transactions (${message})`,
+      )
+    : new Failure(
+        lossCodes[code] ?? 'TRANSACTION_CLOSED',
+        `Nothing of this transaction was committed; roll back and start again (${message})`,
+      );

@@ -81,7 +81,11 @@ export class Interpreter {
     body.text = '{"results":[';
     const running = inOrder(requests, (request, at) => {
       if (at > 0) body.text += ',';
-      const end = this.#respond(body, request, pipelineEnvelope, closesNext(at));
+      // The turn is usually over after a write, and is not worth waiting for only to close.
+      const isFinalClose = request.type === 'close' && at + 1 === requests.length;
+      const end = andThen(isFinalClose ? undefined : this.#client.maybeYield(), () =>
+        this.#respond(body, request, pipelineEnvelope, closesNext(at)),
+      );
       return andThen(end, (text) => body.write(text));
     });
     return body.bodyAfter(andThen(running, () => andThen(tail(), (members) => `],${members}}`)));
@@ -90,7 +94,8 @@ export class Interpreter {
   /** The message that answers one request of a WebSocket. */
   runRequest(request: StreamRequest, envelope: Envelope, closesNext: boolean): Awaitable<Body> {
     const body = new BodyWriter();
-    return body.bodyAfter(this.#respond(body, request, envelope, closesNext));
+    const respond = () => this.#respond(body, request, envelope, closesNext);
+    return body.bodyAfter(andThen(this.#client.maybeYield(), respond));
   }
 
   /** The body of version 1, which has no place for a failure. `end` must throw if it gets one. */
@@ -148,8 +153,7 @@ export class Interpreter {
       return body.write(text);
     };
     body.text += `{${members}`;
-    const ending = andThen(this.#client.maybeYield(), () => this.#run(request, closesNext, write));
-    return andThen(ending, (failure) => {
+    return andThen(this.#run(request, closesNext, write), (failure) => {
       if (failure === undefined) return `${hasBegun ? '' : head}},"type":"${ok}"}`;
       return `${hasBegun ? '},' : ''}"type":"${error}","error":${JSON.stringify(failure)}}`;
     });
@@ -222,10 +226,12 @@ export class Interpreter {
    */
   #runBatch(steps: readonly BoundStep[], sink: StepSink): Awaitable<unknown> {
     const outcomes: StepOutcome[] = [];
+    const pause = () => (outcomes.length < steps.length ? this.#client.maybeYield() : undefined);
     const keep: OutputSink = (output) => {
       const step = outcomes.length;
-      if (isLast(output)) outcomes.push(output instanceof Failure ? 'error' : 'ok');
-      return andThen(sink(step, output), () => this.#client.maybeYield());
+      if (!isLast(output)) return sink(step, output);
+      outcomes.push(output instanceof Failure ? 'error' : 'ok');
+      return andThen(sink(step, output), pause);
     };
     const drop = this.#withoutRows(keep);
     const take: OutputSink = (output) =>
@@ -234,7 +240,7 @@ export class Interpreter {
       if (first < outcomes.length) return undefined;
       if (condition !== undefined && !holds(condition, outcomes, this.#stream)) {
         outcomes.push('skipped');
-        return this.#client.maybeYield();
+        return pause();
       }
       const plan = planOf(statement, steps, first, this.#stream, this.#bulkLengthMax);
       const running = this.#runPlan(plan, take);

@@ -104,6 +104,10 @@ export class CodedError extends Error {
 export const messageOf = (error: unknown): string =>
   error instanceof Error ? error.message : String(error);
 
+/** All that a client is told about a bug. */
+export const internalErrorMessage =
+  'Internal server error; search the log of the node for the request id';
+
 /** The message of an error as a client gets it, with its hint. */
 export const fullMessageOf = ({ message, details: { hint } }: CodedError): string =>
   hint === undefined ? message : `${message}. ${hint}`;

@@ -19,6 +19,7 @@ import { type ClientCertificateOptions, ClientCertificates } from './client-cert
 import { ConnectionTable } from './connections/connection-table.ts';
 import { Listener } from './connections/listener.ts';
 import { ApiServerCounters } from './counters.ts';
+import { ForwardedRequests } from './forwarded-requests.ts';
 import { MemoryAccount } from './memory-account.ts';
 import { type AuditOptions, RequestAudit } from './plugins/audit.ts';
 import type { Denial } from './plugins/auth.ts';
@@ -29,7 +30,6 @@ import { notReadyReason } from './routes/status.ts';
 import { RequestAuthorizer } from './service/authorize.ts';
 import { ChangeStreams } from './service/change-streams.ts';
 import { DataService } from './service/data-service.ts';
-import { ForwardedRequests } from './service/forwarding.ts';
 import { ReadAudit } from './service/read-audit.ts';
 import type { TransactionLimits } from './service/read-transactions.ts';
 import type { ReadLimits } from './service/reads.ts';

@@ -5,6 +5,7 @@ import {
   type ErrorCode,
   type ErrorDetails,
   fullMessageOf,
+  internalErrorMessage,
 } from '#base/errors.ts';
 import { unreachable } from '#base/invariant.ts';
 import { retryAfterSeconds } from './limits.ts';
@@ -131,12 +132,7 @@ export const errorResponse = (
 
 /** Converts a thrown value. Anything but a CodedError becomes `internal`, without details. */
 export const errorResponseFrom = (error: unknown): ErrorResponse => {
-  if (!(error instanceof CodedError)) {
-    return errorResponse(
-      'internal',
-      'Internal server error; search the log of the node for the request id',
-    );
-  }
+  if (!(error instanceof CodedError)) return errorResponse('internal', internalErrorMessage);
   const { applied, retryAfterSeconds: seconds, statement } = error.details;
   return {
     ...errorResponse(error.code, fullMessageOf(error), applied, seconds),

@@ -10,12 +10,11 @@
 // test/e2e/security/controls.test.ts runs each control against each protocol.
 
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
-import { CodedError, type ErrorCode } from '#base/errors.ts';
+import { CodedError, type ErrorCode, internalErrorMessage } from '#base/errors.ts';
 import { InvariantError } from '#base/invariant.ts';
 import { type Awaitable, andThen, orElse } from '#base/io/awaitable.ts';
 import { transactionTotalMs } from '#base/limits.ts';
 import type { Backend } from '#http/backend.ts';
-import { errorResponseFrom } from '#http/error-response.ts';
 import {
   leaderPollMs,
   leaderRetryMs,
@@ -388,6 +387,6 @@ export class DataService {
       });
     }
     this.#options.onFault(requestId, cause);
-    return new CodedError('internal', errorResponseFrom(cause).message, { applied: 'unknown' });
+    return new CodedError('internal', internalErrorMessage, { applied: 'unknown' });
   }
 }

@@ -3,8 +3,18 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { atOnce } from '#base/sliced.ts';
-import { type DataRequest, defaultOptions } from '#http/service/data-request.ts';
-import { messageOf, requestOf } from '#http/service/forwarded-request.ts';
+import {
+  type DataReply,
+  type DataRequest,
+  defaultOptions,
+  resultOf,
+} from '#http/service/data-request.ts';
+import {
+  flattenReply,
+  messageOf,
+  requestOf,
+  unflattenReply,
+} from '#http/service/forwarded-request.ts';
 import { RunningRequest } from '#http/service/running-requests.ts';
 import { decodeForwardRequest, encodeForwardRequest, isReadOnly } from '#protocol/forward.ts';
 import { encodeLoadStep, loadIdBytes } from '#protocol/load-step.ts';
@@ -45,4 +55,31 @@ test('PEER-05 a message that the node has admitted as read-only cannot become a 
     assert.ok(isReadOnly(forged));
     assert.throws(() => requestOf(forged), { code: 'bad_request' }, request.kind);
   }
+});
+
+test('replies travel as the texts that a node of 1.7 sends and expects', () => {
+  const opened = { kind: 'opened', id: 'a', idleMs: 1, totalMs: 2, blockMs: 3 } as const;
+  const openedText = '{"id":"a","idle_ms":1,"total_ms":2,"block_ms":3}';
+  const ending = { ...resultOf(Buffer.from('{}\n')), hasEndedTransaction: true };
+  const ended = 'the statement ended its transaction';
+  const cases: readonly [DataRequest['kind'], DataReply, json: string, error?: string][] = [
+    ['transaction-open', opened, openedText],
+    ['transaction-open', { ...opened, first: ending }, `${openedText}\n{}\n`, ended],
+    ['read-begin', { ...opened, blockMs: undefined }, '{"id":"a","idle_ms":1,"total_ms":2}'],
+    ['transaction-run', ending, '{}\n', ended],
+    ['transaction-commit', { kind: 'committed', index: 0 }, '{"state":"committed","raft_index":0}'],
+    ['transaction-commit', { kind: 'committed' }, '{"state":"committed"}'],
+    ['transaction-rollback', { kind: 'rolled-back' }, '{"state":"rolled_back"}'],
+    ['stream-resume', { kind: 'stream', state: '{"é":1}' }, '{"é":1}'],
+    ['describe', { kind: 'described', description: 'no such table' }, '"no such table"'],
+  ];
+  const withoutAbsent = (reply: object): unknown => JSON.parse(JSON.stringify(reply));
+  for (const [kind, reply, json, error = ''] of cases) {
+    const flat = flattenReply(reply, { ...defaultOptions, isStream: true });
+    assert.deepEqual([Buffer.from(flat.json).toString(), flat.error], [json, error]);
+    const received = { ...resultOf(Buffer.from(json), 0, error), servedBy: 'n2' };
+    const expected = withoutAbsent({ ...reply, servedBy: 'n2' });
+    assert.deepEqual(withoutAbsent(unflattenReply(kind, received)), expected);
+  }
+  assert.equal(flattenReply(ending, defaultOptions).error, '');
 });

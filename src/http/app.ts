@@ -6,14 +6,15 @@ import { invariant } from '#base/invariant.ts';
 import { andThen, callBack } from '#base/io/awaitable.ts';
 import { registerWebSockets } from './connections/bounded-socket.ts';
 import { RequestQueue } from './connections/request-queue.ts';
-import { repeatableRoute } from './hrana/repeatable.ts';
+import { callSocketPath, callSubprotocol } from './hrana/call-messages.ts';
+import { repeatableRoutes } from './hrana/repeatable-routes.ts';
 import { hranaRoutes } from './hrana/routes.ts';
 import { hranaSubprotocols } from './hrana/socket-session.ts';
 import { registerOpenApi } from './openapi/document.ts';
 import { Authenticator, type AuthOptions, recheckAccess } from './plugins/auth.ts';
 import { dropInvalidContentType, registerBodyParser } from './plugins/bodies.ts';
 import { createState, type Services } from './plugins/context.ts';
-import { handleClientError, registerErrorHandler } from './plugins/errors.ts';
+import { handleClientError, registerErrorHandler, stoppingError } from './plugins/errors.ts';
 import { registerResponseHooks } from './plugins/responses.ts';
 import { registerSchemas } from './plugins/schemas.ts';
 import { checkCrossSite, checkTarget, type KnownHosts } from './plugins/security.ts';
@@ -42,7 +43,9 @@ export interface AppOptions extends AuthOptions {
 /** Attaches the application to the server of `services.listener`. */
 export const startApp = async (services: Services, options: AppOptions): Promise<void> => {
   const app = createFastify(services, options.requestIdPrefix);
-  await registerWebSockets(app, services.bodies.bytesMax, hranaSubprotocols);
+  await registerWebSockets(app, services.bodies.bytesMax, (url) =>
+    url.startsWith(callSocketPath) ? [callSubprotocol] : hranaSubprotocols,
+  );
   app.decorate('services', services);
   await registerChecks(app, options);
   registerBodyParser(app);
@@ -63,9 +66,10 @@ const registerChecks = async (app: FastifyInstance, options: AppOptions): Promis
     authenticator.check(request, token === undefined ? undefined : `Bearer ${token}`),
   );
   const checkRequest = (request: FastifyRequest) =>
-    // A browser adds its cached password to the handshake of any page's WebSocket.
     andThen(
-      request.ws ? undefined : authenticator.check(request, request.headers.authorization),
+      request.state.config.logsInLater === true
+        ? undefined
+        : authenticator.check(request, authorizationOf(request)),
       () => {
         checkCrossSite(request);
         if (app.services.awaitsCluster) restrictToMonitoring(request);
@@ -75,8 +79,7 @@ const registerChecks = async (app: FastifyInstance, options: AppOptions): Promis
   app.addHook('onRequest', (request, reply, done) => {
     request.state = createState(request);
     reply.headers(securityHeaders);
-    if (app.services.listener.phase === 'refusing')
-      throw new CodedError('shutting_down', 'This node is stopping and takes no new requests');
+    if (app.services.listener.phase === 'refusing') throw stoppingError();
     if (checkTarget(reply, options.hosts) === 'preflight') reply.code(204).send();
     else callBack(() => checkRequest(request), done);
   });
@@ -86,6 +89,10 @@ const registerChecks = async (app: FastifyInstance, options: AppOptions): Promis
     done();
   });
 };
+
+/** A browser adds its cached password to the handshake of any page's WebSocket. */
+const authorizationOf = ({ ws, headers }: FastifyRequest): string | undefined =>
+  ws && headers.origin !== undefined ? undefined : headers.authorization;
 
 /** Also lists them in `app.routeList`. A route that declares no permissions fails the start. */
 export const registerRoutes = (app: FastifyInstance): void => {
@@ -101,7 +108,7 @@ export const registerRoutes = (app: FastifyInstance): void => {
   app.register(dbRoutes);
   app.register(transactionRoutes);
   app.register(hranaRoutes);
-  app.register(repeatableRoute);
+  app.register(repeatableRoutes);
   app.register(backupRoutes);
   app.register(changesRoutes);
   app.register(loadRoutes);

@@ -103,7 +103,7 @@ export class ClientCertificates {
     if (all) this.#trustedSequenceMin = this.#connections.acceptedTotal;
     for (const socket of this.#socketsWithCertificate) {
       const identity = this.identityOf(socket);
-      if (identity.kind === 'refused') socket.destroy();
+      if (identity.kind === 'refused') this.#connections.revoke(socket);
       // An open connection counts as a use, which spares each request this step.
       else if (identity.kind !== 'none') this.#expiring.noteUse(identity, this.#options.wallMs());
     }

@@ -30,6 +30,8 @@ export interface Connection {
   latestLogin?: Login;
   /** Its certificate was refused, so no further request can succeed. */
   isRefused?: true;
+  /** Set by a protocol that answers its open calls, and then closes the connection itself. */
+  onRevoked?: () => void;
 }
 
 export interface ConnectionLimits {
@@ -130,8 +132,15 @@ export class ConnectionTable {
     const revoked = this.#all().filter(
       ({ latestLogin }) => latestLogin !== undefined && isLoginRevoked(latestLogin, reload),
     );
-    for (const { socket } of revoked) socket.destroy();
+    for (const { socket } of revoked) this.revoke(socket);
     return revoked.length;
+  }
+
+  /** Closes a connection whose credential is no longer valid. */
+  revoke(tlsSocket: Socket): void {
+    const onRevoked = this.find(tlsSocket)?.onRevoked;
+    if (onRevoked === undefined) tlsSocket.destroy();
+    else onRevoked();
   }
 
   closeAll(): void {

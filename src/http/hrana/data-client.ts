@@ -7,7 +7,7 @@ import type { Awaitable } from '#base/io/awaitable.ts';
 import type { Sliced } from '#base/sliced.ts';
 import type { Charge } from '#http/memory-account.ts';
 import { callerOf } from '#http/plugins/auth.ts';
-import type { Caller } from '#http/service/caller.ts';
+import type { Caller, ClientConnection } from '#http/service/caller.ts';
 import {
   type DataRequest,
   defaultOptions,
@@ -45,6 +45,11 @@ const smallResultLength = 256;
  */
 export type Defaults = 'libsql' | 'cluster';
 
+/** The socket of a request, or what stands in for it if a client can abandon one call of many. */
+export interface CallConnection extends ClientConnection {
+  readonly destroyed: boolean;
+}
+
 /** Lives as long as one HTTP request, or one request on a WebSocket. */
 export class DataClient {
   readonly charge: Charge;
@@ -53,6 +58,7 @@ export class DataClient {
   /** Foreign keys are on, but not at the wish of the client or the operator. */
   guardsReplace: boolean;
   readonly #request: FastifyRequest;
+  readonly #connection: CallConnection;
   readonly #caller: Caller;
   readonly #defaults: Defaults;
   /** The part of `charge` that `reserve` has taken for results. */
@@ -67,12 +73,14 @@ export class DataClient {
     defaults: Defaults = 'libsql',
     requestId = request.id,
     charge = request.state.charge,
+    connection: CallConnection = request.socket,
   ) {
     this.#defaults = defaults;
     this.guardsReplace =
       defaults === 'cluster' && request.server.services.backend.view.foreignKeys === 'unasked';
     this.#request = request;
-    this.#caller = callerOf(request, requestId, charge);
+    this.#connection = connection;
+    this.#caller = callerOf(request, requestId, charge, connection);
     this.charge = charge;
   }
 
@@ -89,12 +97,12 @@ export class DataClient {
    * attempt fails as a whole.
    */
   get isDisconnected(): boolean {
-    return this.#request.socket.destroyed || this.attempt?.stoppedBy !== undefined;
+    return this.#connection.destroyed || this.attempt?.stoppedBy !== undefined;
   }
 
   /** The client has closed its side, as the kernel does when a process exits. */
   get isHalfClosed(): boolean {
-    return !this.#request.socket.readable;
+    return !this.#connection.readable;
   }
 
   /**

@@ -1,15 +1,16 @@
-// What the HTTP routes of Hrana share: running a request on its stream, and sending the response.
+// What the routes with batons share: running a request on its stream, and sending the response.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { FastifyReply } from 'fastify';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import * as Type from 'typebox';
 import type { Awaitable } from '#base/io/awaitable.ts';
 import { closedObject, nullable } from '#base/json/shapes.ts';
 import { firstChunkBytes } from '#base/limits.ts';
+import type { Charge } from '#http/memory-account.ts';
 import { sendStream } from '#http/plugins/responses.ts';
 import type { Attempt } from './attempt.ts';
 import { type Baton, parseBaton } from './batons.ts';
-import { DataClient, type Defaults } from './data-client.ts';
+import { type CallConnection, DataClient, type Defaults } from './data-client.ts';
 import { Interpreter } from './interpreter.ts';
 import { Failure } from './messages.ts';
 import type { Body, Pieces } from './response-body.ts';
@@ -37,10 +38,61 @@ export const streamExpired = new Failure(
 export const batonMembers = (baton: string | null): string =>
   `"baton":${JSON.stringify(baton)},"base_url":null`;
 
+/** Can be awaited, until the response has left. */
+export type Sending = Promise<void> | FastifyReply | undefined;
+
+/** One request and its response: over HTTP, or as a call on a WebSocket. */
+export interface Exchange {
+  /** On a WebSocket, its handshake. */
+  readonly request: FastifyRequest;
+  readonly requestId: string;
+  readonly charge: Charge;
+  readonly connection: CallConnection;
+  /** Sends a body with status 200. The charge must last until the result has settled. */
+  send(text: string): Sending;
+  /** The same, as fast as the client reads. It ends early if the client leaves. */
+  sendInParts(pieces: AsyncIterable<string>): Promise<void>;
+}
+
+export class HttpExchange implements Exchange {
+  readonly request: FastifyRequest;
+  protected readonly reply: FastifyReply;
+
+  constructor(reply: FastifyReply) {
+    this.request = reply.request;
+    this.reply = reply;
+  }
+
+  get requestId(): string {
+    return this.request.id;
+  }
+
+  get charge(): Charge {
+    return this.request.state.charge;
+  }
+
+  get connection(): CallConnection {
+    return this.request.socket;
+  }
+
+  send(text: string): Sending {
+    return sendJson(this.reply, text);
+  }
+
+  sendInParts(pieces: AsyncIterable<string>): Promise<void> {
+    const source = { bytes: undefined, chunks: this.#encoded(pieces), release: () => undefined };
+    return sendStream(this.reply.type('application/json'), source);
+  }
+
+  async *#encoded(pieces: AsyncIterable<string>): AsyncGenerator<Buffer> {
+    for await (const piece of pieces) yield Buffer.from(piece);
+  }
+}
+
 /** How a request gets its stream. */
 interface Opening {
-  /** Null opens a new stream. */
-  readonly baton: string | null;
+  /** Null opens a new stream. A WebSocket may have kept the stream itself. */
+  readonly baton: string | Stream | null;
   /** The request only rolls back, which must succeed on any baton. See `isFinalRollback`. */
   readonly mayBeExpired: boolean;
   readonly defaults?: Defaults;
@@ -51,23 +103,24 @@ interface Opening {
 
 /** Runs a request on its stream. `run` gives the body, and suspends the stream. */
 export const serve = async (
-  reply: FastifyReply,
+  exchange: Exchange,
   { baton, mayBeExpired, defaults, attempt, guardsReplace = false }: Opening,
   run: (interpreter: Interpreter, stream: Stream) => Awaitable<Body>,
 ): Promise<void> => {
-  const client = new DataClient(reply.request, defaults);
+  const { request, requestId, charge, connection } = exchange;
+  const client = new DataClient(request, defaults, requestId, charge, connection);
   client.attempt = attempt;
   client.guardsReplace ||= guardsReplace;
   let stream: Stream;
   if (baton === null) stream = Stream.create(client);
+  else if (typeof baton !== 'string') stream = baton.servedBy(client);
   else if (mayBeExpired) stream = await resumeForRollback(client, parseBaton(baton));
   else stream = await Stream.resume(client, parseBaton(baton));
   let isComplete = false;
   try {
     const body = await run(new Interpreter(stream, client), stream);
-    if (typeof body === 'string') sendJson(reply, body);
-    isComplete = typeof body === 'string' || (await sendPieces(reply, client, stream, body));
-    return reply;
+    isComplete = typeof body === 'string' || (await sendPieces(exchange, client, stream, body));
+    if (typeof body === 'string') await exchange.send(body);
   } finally {
     // The client cannot continue this stream, whose transaction would block writes until it
     // expires.
@@ -89,20 +142,18 @@ const resumeForRollback = async (client: DataClient, baton: Baton): Promise<Stre
 
 /** Sends a small body at once, and streams a large one. Returns whether all of it was generated. */
 const sendPieces = async (
-  reply: FastifyReply,
+  exchange: Exchange,
   client: DataClient,
   stream: Stream,
   pieces: Pieces,
 ): Promise<boolean> => {
   const head: string[] = [];
   if (await collectHead(pieces, head)) {
-    sendJson(reply, head.join(''));
+    await exchange.send(head.splice(0).join(''));
     return true;
   }
-  // An expired baton needs status 400, and the status cannot change once streaming has begun.
-  await stream.checkBaton();
   let isComplete = false;
-  const handOver = async (text: string): Promise<Buffer> => {
+  const handOver = async (text: string): Promise<string> => {
     if (text.length > firstChunkBytes) {
       // Building this text has blocked the event loop, and encoding it will again. Requests that
       // arrived meanwhile go first. They take two turns of the loop to be read and handled.
@@ -110,9 +161,9 @@ const sendPieces = async (
       await client.yieldTurn();
     }
     client.release(text.length);
-    return Buffer.from(text);
+    return text;
   };
-  async function* chunks(): AsyncGenerator<Buffer> {
+  async function* parts(): AsyncGenerator<string> {
     // The last piece may be a row of megabytes, which joining would copy once more. The pieces are
     // removed from `head`, which would otherwise keep them in memory for the whole response.
     yield handOver(head.splice(0, head.length - 1).join(''));
@@ -120,10 +171,14 @@ const sendPieces = async (
     for await (const piece of pieces) yield handOver(piece);
     isComplete = true;
   }
-  reply.type('application/json');
-  await sendStream(reply, { bytes: undefined, chunks: chunks(), release: () => undefined });
-  // If the client left early, a read is still suspended, and would keep its reader's snapshot.
-  await pieces.return(undefined);
+  try {
+    // An expired baton needs status 400, and the status cannot change once streaming has begun.
+    await stream.checkBaton();
+    await exchange.sendInParts(parts());
+  } finally {
+    // If the client left early, a read is still suspended, and would keep its reader's snapshot.
+    await pieces.return(undefined);
+  }
   return isComplete;
 };
 
@@ -139,12 +194,11 @@ const collectHead = async (pieces: Pieces, head: string[]): Promise<boolean> => 
 };
 
 /** The Go client shows only `error`, and the others read `message` and `code`. */
-export const sendFailure = (
-  reply: FastifyReply,
-  { message, code }: Failure,
-  fields?: object,
-): FastifyReply =>
-  sendJson(reply, JSON.stringify({ message, code, error: `${code}: ${message}`, ...fields }));
+export const renderFailure = ({ message, code }: Failure, fields?: object): string =>
+  JSON.stringify({ message, code, error: `${code}: ${message}`, ...fields });
+
+export const sendFailure = (reply: FastifyReply, failure: Failure): FastifyReply =>
+  sendJson(reply, renderFailure(failure));
 
 /**
  * Sends a Buffer, because fastify adds a charset to the media type of a string. `@libsql/client`

@@ -40,6 +40,7 @@ export const hranaSocketConfig: FastifyContextConfig = {
   permissions: ['query'],
   mutates: true,
   hrana: true,
+  logsInLater: true,
 };
 
 /** The `wsHandler` of a route. */
@@ -253,10 +254,10 @@ class SocketSession {
     } catch (error) {
       if (!(error instanceof HttpError || error instanceof CodedError)) throw error;
       const failure = requestFailure(error instanceof HttpError ? error.response : error);
-      await this.#socket.send([JSON.stringify({ type: 'hello_error', error: failure })]);
+      await this.#socket.send(JSON.stringify({ type: 'hello_error', error: failure }));
       return this.#socket.close(closeCodes.policyViolation, failure.message);
     }
-    await this.#socket.send(['{"type":"hello_ok"}']);
+    await this.#socket.send('{"type":"hello_ok"}');
     if (server.services.connections.isExhausted(state.connection))
       this.#socket.close(closeCodes.goingAway, 'Too many credentials were used; connect again');
   }
@@ -376,8 +377,7 @@ class SocketSession {
         error: 'response_error',
       };
       const body = await interpreter.runRequest(request, envelope, closesNext);
-      const pieces = typeof body === 'string' ? [body] : body;
-      await this.#socket.send(pieces, (length) => client.release(length));
+      await this.#socket.send(body, (length) => client.release(length));
     });
   }
 
@@ -466,11 +466,11 @@ class SocketSession {
 
   /** Sends a failure, or the fields of a response that follow its `type`. */
   #answer({ id }: Incoming, type: string, result: JsonOrFailure): Promise<void> {
-    return this.#socket.send([
+    return this.#socket.send(
       result instanceof Failure
         ? JSON.stringify({ type: 'response_error', request_id: id, error: result })
         : `{"type":"response_ok","request_id":${id},"response":{"type":"${type}"${result}}}`,
-    ]);
+    );
   }
 
   /** Closes the socket, because the client has broken the protocol. */

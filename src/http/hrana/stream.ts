@@ -251,6 +251,15 @@ export class Stream {
     });
   }
 
+  /** The pragmas and counters as they are now. */
+  get idleState(): IdleState {
+    return { pragmas: this.connection.pragmas, counters: this.connection.counters };
+  }
+
+  get storedLength(): number {
+    return this.connection.storedLength;
+  }
+
   /** Continues with another request of the same WebSocket. */
   servedBy(client: DataClient): this {
     this.connection.client = client;

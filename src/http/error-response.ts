@@ -1,5 +1,12 @@
 // Error responses: the mapping from error codes to HTTP statuses, and the JSON body.
-import { type Applied, CodedError, type ErrorCode, type ErrorDetails } from '#base/errors.ts';
+import {
+  type Applied,
+  CodedError,
+  type ErrorCode,
+  type ErrorDetails,
+  fullMessageOf,
+  internalErrorMessage,
+} from '#base/errors.ts';
 import { unreachable } from '#base/invariant.ts';
 import { retryAfterSeconds } from './limits.ts';
 
@@ -125,16 +132,10 @@ export const errorResponse = (
 
 /** Converts a thrown value. Anything but a CodedError becomes `internal`, without details. */
 export const errorResponseFrom = (error: unknown): ErrorResponse => {
-  if (!(error instanceof CodedError)) {
-    return errorResponse(
-      'internal',
-      'Internal server error; search the log of the node for the request id',
-    );
-  }
-  const { hint, applied, retryAfterSeconds: seconds, statement } = error.details;
-  const message = hint === undefined ? error.message : `${error.message}. ${hint}`;
+  if (!(error instanceof CodedError)) return errorResponse('internal', internalErrorMessage);
+  const { applied, retryAfterSeconds: seconds, statement } = error.details;
   return {
-    ...errorResponse(error.code, message, applied, seconds),
+    ...errorResponse(error.code, fullMessageOf(error), applied, seconds),
     ...(statement && { statement }),
   };
 };

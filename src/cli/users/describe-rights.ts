@@ -36,12 +36,13 @@ export const describeRights = (user: UserEntry): string => {
     ? 'only the columns and keys of its own tables; ORMs and the shell may need --schema'
     : 'nothing';
   const readSchema = reach.schema ? 'read' : ownSchema;
+  const changeSchema = has('query') ? 'read and change' : 'only create tables';
   const rights = {
     permissions: perms.join(', ') || 'none',
     read: needing('query', describeTables(read)),
     views: views.length > 0 ? needing('query', views.join(', ')) : undefined,
     write: needing('execute', describeTables(write)),
-    schema: tables === undefined && has('execute') ? 'read and change' : readSchema,
+    schema: tables === undefined && has('execute') ? changeSchema : readSchema,
     from: addresses.join(', '),
     deadline: describeTime(user.statement_deadline_ms),
     'write timeout': describeTime(user.write_timeout_ms),

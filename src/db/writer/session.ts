@@ -94,6 +94,9 @@ const failedTransactionMessage =
 /** Without a message, because an entry may record one for each of its statements. */
 const skipped: Failure = { code: 'SKIPPED', message: '', unprepared: true };
 
+const controlVerb = /^(?:BEGIN|SAVEPOINT|COMMIT|END|ROLLBACK|RELEASE)$/;
+const endingVerb = /^(?:COMMIT|END|ROLLBACK|RELEASE)$/;
+
 const isRequestPragma = (parsed: ParsedStatement | undefined): boolean =>
   parsed?.access === 'connection' && parsed.pragma !== undefined;
 
@@ -166,6 +169,8 @@ export class Session {
   #schemaTouched = false;
   /** The rest of the request is skipped. Only the leader knows; see `#skipAfterTransaction`. */
   #hasFailedTransaction = false;
+  /** Where the last search for transaction control ended, so that many failures cost one pass. */
+  #nextControl = 0;
 
   /** Starts within the writer's open transaction. It empties `keptWrites`, and lists its own. */
   constructor(
@@ -284,7 +289,7 @@ export class Session {
       if (!this.#transactions.open) ending = 'rolled-back';
       if (ending !== 'finished' || this.#savepoints.undoAtomic()) break;
       nextText = at - single.at + Math.max(1, single.cached.statements.length);
-      if (hadLevels && !isSkipped) this.#skipAfterTransaction(statements, nextText);
+      if (!isSkipped) this.#skipAfterTransaction(statements, nextText, hadLevels);
       const rolledBack = hadLevels && !this.#savepoints.hasUserLevels;
       if (this.#mustStop(command, statements.slice(at, nextText), rolledBack)) {
         const text = this.#notRun(render);
@@ -347,10 +352,19 @@ export class Session {
   /**
    * After a failure in the user's transaction, records the later statements as ones that cannot be
    * prepared. Every node then skips them, COMMIT included, and so rolls the transaction back.
+   * If a COMMIT is next, a transaction was meant, whose BEGIN was misspelt or skipped.
    */
-  #skipAfterTransaction(statements: readonly SingleStatement[], from: number): void {
+  #skipAfterTransaction(
+    statements: readonly SingleStatement[],
+    from: number,
+    isOpen: boolean,
+  ): void {
     const { command, isReplay, failures } = this.#options;
     if (isReplay || command.endsWithFailedTransaction !== true) return;
+    this.#nextControl = Math.max(this.#nextControl, from);
+    const verb = (): string => statements[this.#nextControl]?.parsed?.verb ?? '';
+    while (this.#nextControl < statements.length && !controlVerb.test(verb())) this.#nextControl++;
+    if (!isOpen && !endingVerb.test(verb())) return;
     this.#hasFailedTransaction = true;
     for (const { at, number } of statements.slice(from))
       if (at === 0) failures.set(number, skipped);

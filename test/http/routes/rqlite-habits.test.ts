@@ -104,6 +104,8 @@ const failedTransactions: Readonly<Record<string, readonly unknown[]>> = {
   'a conflict that rolls back': ['BEGIN', 'INSERT OR ROLLBACK INTO account VALUES (1, 0)', credit],
   'a failure after SAVEPOINT': ['SAVEPOINT s', credit, debit, 'RELEASE s'],
   'a failure within a text': [`BEGIN; ${credit}; ${debit}`, '-- a comment', `${credit}; COMMIT`],
+  'a misspelt BEGIN': ['START TRANSACTION', credit, debit, 'COMMIT'],
+  'a skipped BEGIN': [`${debit}; BEGIN`, credit, 'COMMIT'],
   'a second BEGIN': ['BEGIN', credit, 'BEGIN', 'COMMIT'],
 };
 

@@ -254,6 +254,9 @@ test('/openapi.json has every route with its methods and statuses, and nothing e
     ids.add(operation.operationId);
     assert.deepEqual(Object.keys(operation.responses), ['200', 'default']);
   }
+  const socket = paths['/v3/socket']?.['get'] ?? assert.fail();
+  ids.add(socket.operationId);
+  assert.deepEqual(Object.keys(socket.responses), ['101', 'default']);
   const total = operations.length + hrana.length;
   const operationCount = Object.values(paths).flatMap((methods) => Object.keys(methods)).length;
   assert.deepEqual([ids.size, operationCount], [total, total]);

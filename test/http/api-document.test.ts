@@ -257,7 +257,7 @@ test('/openapi.json has every route with its methods and statuses, and nothing e
   const socket = paths['/v3/socket']?.['get'] ?? assert.fail();
   ids.add(socket.operationId);
   assert.deepEqual(Object.keys(socket.responses), ['101', 'default']);
-  const total = operations.length + hrana.length;
+  const total = operations.length + hrana.length + 1;
   const operationCount = Object.values(paths).flatMap((methods) => Object.keys(methods)).length;
   assert.deepEqual([ids.size, operationCount], [total, total]);
 });

@@ -44,7 +44,10 @@ const overCallSocket =
     Array.from({ length: 1000 }, (_, at) => frameOf(at + 1)).join('');
 
 const smallCall = (id: number): string =>
-  frame('text', `{"id":${id},"key":"k"}\n{"requests":[{"type":"execute","stmt":{"sql":"SELECT 1"}}]}`);
+  frame(
+    'text',
+    `{"id":${id},"key":"k"}\n{"requests":[{"type":"execute","stmt":{"sql":"SELECT 1"}}]}`,
+  );
 
 /** The default of ws. */
 const fragmentsMax = 16 * 1024;

@@ -65,7 +65,10 @@ export class CallClient {
     const id = ++this.lastId;
     const reply = new Promise<CallReply>((resolve) => this.#waiting.set(id, { text: '', resolve }));
     this.socket.send(`${JSON.stringify({ id, ...head })}\n${body}`, () => undefined);
-    return Promise.race([reply, this.closed.then(() => ({ status: 0, text: 'closed', headers: {} }))]);
+    return Promise.race([
+      reply,
+      this.closed.then(() => ({ status: 0, text: 'closed', headers: {} })),
+    ]);
   }
 
   /** Takes the headers of `/v3/repeatable`. The end of the socket has the code `closed`. */

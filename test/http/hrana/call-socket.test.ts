@@ -96,10 +96,15 @@ test('a call has the key, mark, deadline and metrics of a request', async (conte
   assert.equal(await codes(late), 'SQLITE_BUSY no final');
   assert.equal(await codes(commit(baton).first(db.post)), 'ok ok');
   assert.equal(await ids(), '1,3');
-  await eventually('all are counted', async () => metricOf(server, 'http_requests_in_flight') === 0);
+  await eventually(
+    'all are counted',
+    async () => metricOf(server, 'http_requests_in_flight') === 0,
+  );
   const counts = server.apiServer
     .samples()
-    .filter(({ name, labels }) => name.endsWith('requests_total') && labels['route'] === '/v3/socket')
+    .filter(
+      ({ name, labels }) => name.endsWith('requests_total') && labels['route'] === '/v3/socket',
+    )
     .map(({ labels, value }) => `${labels['status']}:${value}`);
   assert.deepEqual(counts, ['101:1', '200:7', '428:1', '503:1']);
 });
@@ -345,8 +350,14 @@ test('WS-06 a call without memory is refused alone, and its socket keeps its oth
   );
   assert.match(await Promise.race(waiting), /^QUEUE_FULL no retry/);
   assert.equal(await codes(read(db.post)), 'ok ok');
-  await eventually('it commits', async () => (await codes(commit(baton).first(client.post))) === 'ok ok');
-  assert.deepEqual(new Set(await Promise.all(waiting)), new Set(['QUEUE_FULL no retry', 'ok ok ok']));
+  await eventually(
+    'it commits',
+    async () => (await codes(commit(baton).first(client.post))) === 'ok ok',
+  );
+  assert.deepEqual(
+    new Set(await Promise.all(waiting)),
+    new Set(['QUEUE_FULL no retry', 'ok ok ok']),
+  );
   assert.equal(await codes(readOnly.first(client.post)), 'ok ok');
   assert.equal(await ids(), '1');
   assert.equal(server.faults.length, 0);
@@ -360,7 +371,10 @@ test('WS-07 a client that floods and never reads is no longer read, and is then 
   const requests = [execute('SELECT zeroblob(20000)')];
   const body = JSON.stringify({ requests, unknown: ' '.repeat(4000) });
   for (let count = 0; count < 3000; count++) void flooder.send({ key: 'k' }, body);
-  await eventually('it is not read', async () => atServer.writableLength > 0 && atServer.bytesRead > 1e6);
+  await eventually(
+    'it is not read',
+    async () => atServer.writableLength > 0 && atServer.bytesRead > 1e6,
+  );
   assert.equal(await codes(read(db.post)), 'ok ok');
   await eventually('it is closed', async () => {
     assert.ok(atServer.writableLength < 600_000);

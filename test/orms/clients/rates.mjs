@@ -11,7 +11,9 @@ const accounts = 100_000;
 
 const clients = {
   connection: async () => {
-    const { connection } = await import(`${process.env.CLIENT_SOURCES}/javascript/src/connection.ts`);
+    const { connection } = await import(
+      `${process.env.CLIENT_SOURCES}/javascript/src/connection.ts`
+    );
     return connectLibsql(connection({ urls, token, ca, concurrency }));
   },
   stock: () => connectLibsql({ url, authToken: token, concurrency }),
@@ -50,7 +52,11 @@ const runJob = async ({ workload, loops = 1, seconds }) => {
   };
   await Promise.all(Array.from({ length: loops }, loop));
   const { user, system } = process.cpuUsage(startCpu);
-  return { ms: (performance.now() - startMs) / count, cpuMs: (user + system) / 1000 / count, count };
+  return {
+    ms: (performance.now() - startMs) / count,
+    cpuMs: (user + system) / 1000 / count,
+    count,
+  };
 };
 
 process.stdout.write('{}\n');

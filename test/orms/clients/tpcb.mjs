@@ -17,7 +17,10 @@ const runJob = async ({
   count = Infinity,
 }) => {
   if (!databases.has(url))
-    databases.set(url, url.startsWith('postgres') ? connectPostgres(url) : connectLibsql({ url, authToken }));
+    databases.set(
+      url,
+      url.startsWith('postgres') ? connectPostgres(url) : connectLibsql({ url, authToken }),
+    );
   const db = databases.get(url);
   if (style === 'setup') {
     await db.batch(setupOf(accounts).map((sql) => statement(sql)));

@@ -84,7 +84,7 @@ export interface SocketSide {
   drop(handle: string): void;
   /** Returns the handle for the next call. */
   hold(stream: Stream): string;
-  /** Rolls back the stream's transaction as soon as the client leaves. */
+  /** Rolls back the stream's transaction if the client leaves, even during a step. */
   watch(stream: Stream): void;
   /** Lets the call run to its end even then. */
   outliveClient(): void;

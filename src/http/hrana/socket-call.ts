@@ -22,6 +22,12 @@ import type { Stream } from './stream.ts';
 /** The reply to another call waits for at most one part of each large reply. */
 const partLength = 64 * 1024;
 
+/**
+ * An abandoned stream rolls back after its statement. That is interrupted only if it takes longer
+ * than this, because the leader then has to restart its writer.
+ */
+const abandonedStepMs = 500;
+
 /** What the calls of one socket share. */
 export interface CallContext {
   /** The handshake. */
@@ -40,6 +46,7 @@ export class SocketCall implements RepeatableExchange, SocketSide, CallConnectio
   #stream: Stream | undefined;
   #isAbandoned = false;
   #outlivesClient = false;
+  #interruption: NodeJS.Timeout | undefined;
   #status = 200;
   #errorCode: ErrorCode | undefined;
 
@@ -103,8 +110,9 @@ export class SocketCall implements RepeatableExchange, SocketSide, CallConnectio
   abandon(): void {
     if (this.#isAbandoned) return;
     this.#isAbandoned = true;
-    // The stream would roll back too, but only after its statement, which may take seconds.
-    if (this.destroyed) abandonTransaction(this, this.#stream?.writerTransactionId);
+    if (!this.destroyed || this.#stream?.holdsWriter !== true) return;
+    const interrupt = () => abandonTransaction(this, this.#stream?.writerTransactionId);
+    this.#interruption = setTimeout(interrupt, abandonedStepMs).unref();
   }
 
   send(text: string): Promise<void> | undefined {
@@ -143,6 +151,7 @@ export class SocketCall implements RepeatableExchange, SocketSide, CallConnectio
 
   /** Counts the response. */
   end(): void {
+    clearTimeout(this.#interruption);
     const { state, server } = this.request;
     const completed = { route: state.route, errorCode: this.#errorCode, startedMs: this.startedMs };
     server.services.counters.countResponse(completed, this.#status);

@@ -6,6 +6,7 @@ import { type TestContext, test } from 'node:test';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
 import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
+import { endless, runningAt } from '#test/e2e/support/token-users.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
 import { Cluster, keysOff, waitUntilReady } from '#test/harness/cluster.ts';
 import { eventually } from '#test/harness/wait.ts';
@@ -137,6 +138,18 @@ test('a COMMIT that is cut at any point has its true outcome at another node, by
   const { cluster, socketTo, httpsTo, cutEverywhere } = await start(t);
   await cutEverywhere(0, [(await socketTo(1)).post, httpsTo(2)]);
   await cutEverywhere(1, [(await socketTo(0)).post, httpsTo(2)]);
+
+  const client = await socketTo(1);
+  const { baton } = await new Call([execute('BEGIN')], { staysOpen: true }).first(client.post);
+  const step = execute(`INSERT INTO t VALUES ((${endless}))`);
+  void new Call([step], { baton, staysOpen: true }).first(client.post);
+  await eventually('the step runs', async () =>
+    (await runningAt(cluster, 0)).some(({ state }) => /proposed|executing/.test(state)),
+  );
+  client.socket.terminate();
+  await cluster.execute(0, ['DELETE FROM t WHERE 0']);
+  const { text } = await cluster.request(0, '/metrics');
+  assert.match(text, /transactions_total\{result="killed"\} 0$/m);
   await assertNoneExpired(cluster, 0);
   await assertReplicasMatch(cluster);
 });

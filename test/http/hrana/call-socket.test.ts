@@ -276,7 +276,7 @@ test('WS-04 a malformed call fails alone, and a message without a new ID closes 
 });
 
 for (const cause of ['expired', 'revoked']) {
-  test(`WS-03 after its token is ${cause}, a socket answers each call, and then closes`, async (context) => {
+  test(`WS-03 after its token ${cause === 'expired' ? 'has' : 'was'} ${cause}, a socket answers each call, and then closes`, async (context) => {
     const { server, db, logIn, write, ids, skippedMs } = await open(context);
     const [client, idle] = [await logIn(bob), await logIn(bob)];
     const baton = await begin(db.post, 1);

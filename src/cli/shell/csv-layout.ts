@@ -46,6 +46,9 @@ const ambiguity = (separators: readonly string[]): CodedError => {
 /** @param lines the lines of the file's start, without the text of quoted fields */
 const findSeparator = (lines: readonly string[], choices: LayoutChoices): string => {
   const { path, skip, isTableNew } = choices;
+  // Excel's hint is then a title, like any other line above the headings.
+  const hinted = /^sep=([,;\t|])$/i.exec(lines[0] ?? '')?.[1];
+  if (hinted !== undefined) return hinted;
   if (/\.tsv$/i.test(path)) return '\t';
   const possible = Object.keys(separatorNames).filter((it) => it !== '|' || !/\.csv$/i.test(path));
   const splittersOf = (line: string): string[] => possible.filter((it) => line.includes(it));

@@ -2,7 +2,7 @@
 import { finished } from 'node:stream/promises';
 import { CsvError, type Parser, parse } from 'csv-parse';
 import { CodedError } from '#base/errors.ts';
-import { textOfStream } from '#base/text/decode.ts';
+import { type DecodingFault, textOfStream } from '#base/text/decode.ts';
 import { quoteName } from '#db/sql/names.ts';
 import { type CsvLayout, type LayoutChoices, layoutOf } from './csv-layout.ts';
 
@@ -40,6 +40,8 @@ const unknownQuoteReason =
 export const badLine = (line: number, reason: string): CodedError =>
   new CodedError('bad_request', `line ${line}: ${reason}`);
 
+export const notText: DecodingFault = (line, reason) => badLine(line, `it ${reason}`);
+
 /** How many lines of the file a record takes. A quoted field can contain line breaks. */
 export const lineCountOf = (fields: readonly string[]): number =>
   fields.reduce((sum, it) => (it.includes('\n') ? sum + it.split('\n').length - 1 : sum), 1);
@@ -56,7 +58,11 @@ const quoteFaultOf = ({ record, raw }: RawRecord, { quotes }: CsvLayout): string
   const isDamaged = record.some(
     (field) => field.startsWith('"') && !raw.includes(quoteName(field)),
   );
-  return isDamaged ? 'a quoted field continues after its closing quote' : undefined;
+  if (isDamaged) return 'a quoted field continues after its closing quote';
+  const isIndented = record.some(
+    (field) => /^ +".*" *$/s.test(field) && !raw.includes(quoteName(field)),
+  );
+  return isIndented ? 'a space stands before a quoted field; remove it' : undefined;
 };
 
 /** Collects the records of text, because a stream that fails discards those before its error. */
@@ -68,6 +74,7 @@ class RecordParser {
   readonly #ended: Promise<void>;
   #line = 1;
   #index = 0;
+  #hasSeveralColumns = false;
 
   constructor(layout: CsvLayout) {
     this.#parser = parse({
@@ -106,7 +113,10 @@ class RecordParser {
     const quoteFault = quoteFaultOf(parsed, layout);
     if (quoteFault !== undefined) throw badLine(this.#line, quoteFault);
     const { record: fields, raw } = parsed;
-    const isEmpty = fields.every((field) => field === '') && !raw.includes('"');
+    this.#hasSeveralColumns ||= fields.length > 1;
+    // With a single column, spaces are its value.
+    const isBlank = this.#hasSeveralColumns && fields.length === 1 && raw.trim() === '';
+    const isEmpty = isBlank || (fields.every((field) => field === '') && !raw.includes('"'));
     this.records.push({ index: this.#index++, line: this.#line, fields, isEmpty });
     this.#line += lineCountOf(fields);
     return null;
@@ -128,7 +138,7 @@ export async function* readCsvRecords(
   let readFault: unknown;
   async function* texts(): AsyncGenerator<string> {
     try {
-      yield* textOfStream(chunks, (line, reason) => badLine(line, `it ${reason}`));
+      yield* textOfStream(chunks, notText);
     } catch (error) {
       readFault = error;
     }

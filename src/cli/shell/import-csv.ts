@@ -5,7 +5,7 @@ import { resolve } from 'node:path';
 import { inform } from '#base/command-line/process-io.ts';
 import { CodedError } from '#base/errors.ts';
 import { quoteName } from '#db/sql/names.ts';
-import { type CsvRecord, lineCountOf, readCsvRecords } from './csv-records.ts';
+import { type CsvRecord, lineCountOf, notText, readCsvRecords } from './csv-records.ts';
 import { type ImportPlan, planImport, sampleCount } from './import-plan.ts';
 import { findTable, type ImportTable } from './import-table.ts';
 import { readInputFile } from './script.ts';
@@ -132,7 +132,7 @@ class Import {
       format.rowSeparator = format.rowSeparator?.replace('\r\n', '\n') ?? '\n';
     this.#table = await findTable(this.#session, table);
     // `importCsv` puts the path before each error, so the file is called "it" here.
-    const chunks = readCsvRecords(readInputFile(path, 'it'), {
+    const chunks = readCsvRecords(readInputFile(path, 'it', notText), {
       ...(isCsv ? { separator: ',' } : format),
       path,
       skip,

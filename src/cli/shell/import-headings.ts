@@ -38,7 +38,19 @@ export const checkNewHeadings = ({ first, following, skip }: FileStart): void =>
   const [next] = wider;
   if (skip !== 0 && next !== undefined && 2 * wider.length > following.length)
     throw titleError(first, next);
+  const [second] = following;
+  const hasGap = filledCount < first.fields.length;
+  const isWords = second?.fields.every((field) => /^\W*\p{L}/u.test(field)) === true;
+  if (skip !== 0 && hasGap && isWords && filledCountOf(second) > filledCount)
+    throw titleError(first, second);
 };
+
+/** The same for `Last Name` and `last_name`. */
+const lettersOf = (name: string): string =>
+  name
+    .normalize()
+    .toLowerCase()
+    .replace(/[\s_-]+/g, '');
 
 /** The column that each field names, if any. */
 const namedColumnsOf = (
@@ -46,7 +58,11 @@ const namedColumnsOf = (
   columns: readonly ImportColumn[],
 ): (ImportColumn | undefined)[] => {
   const byName = new Map(columns.map((column) => [foldCase(column.name.trim()), column]));
-  return namesOf(record).map((name) => byName.get(foldCase(name)));
+  const byLetters = Map.groupBy(columns, (column) => lettersOf(column.name));
+  return namesOf(record).map((name) => {
+    const similar = byLetters.get(lettersOf(name));
+    return byName.get(foldCase(name)) ?? (similar?.length === 1 ? similar[0] : undefined);
+  });
 };
 
 /** Whether no name stands twice, and none is empty. */
@@ -55,7 +71,7 @@ export const hasDistinctNames = (record: CsvRecord): boolean =>
 
 const headingsFrom = (record: CsvRecord, all: readonly ImportColumn[]): Headings | undefined => {
   const columns = namedColumnsOf(record, all).filter((column) => column !== undefined);
-  const isComplete = columns.length === record.fields.length && hasDistinctNames(record);
+  const isComplete = new Set(columns).size === record.fields.length;
   return isComplete ? { record, columns } : undefined;
 };
 

@@ -4,20 +4,35 @@
 import { CodedError, messageOf } from '#base/errors.ts';
 import { openStream } from '#base/io/file-streams.ts';
 import { atOnce } from '#base/sliced.ts';
-import { textOfStream } from '#base/text/decode.ts';
+import { type DecodingFault, textOfStream } from '#base/text/decode.ts';
+import { hiddenLinesReason, hidesLines } from '#db/sql/line-ends.ts';
 import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 import { isTemporaryCreate } from '#db/sql/unused-state.ts';
 import { splitSql } from '#http/hrana/sql-text.ts';
 
+const scriptFault: DecodingFault = (line, reason) =>
+  new CodedError('bad_request', `line ${line} ${reason}`);
+
 /**
- * Yields the bytes of a file that the user has named, in chunks.
+ * Yields the bytes of a file that the user has named, in chunks. It is decoded once beforehand, so
+ * that a wrong encoding stores nothing.
+ *
  * @param name what the error calls the file
- * @throws CodedError `usage` if it cannot be read
+ * @throws CodedError `usage` if it cannot be read, or the error of `fault`
  */
-export async function* readInputFile(path: string, name = path): AsyncGenerator<Buffer> {
+export async function* readInputFile(
+  path: string,
+  name = path,
+  fault = scriptFault,
+): AsyncGenerator<Buffer> {
   try {
+    const { stream, bytes } = await openStream(path);
+    // A pipe has no size, and can be read only once.
+    if (bytes === 0) return yield* stream;
+    for await (const _text of textOfStream(stream, fault));
     yield* (await openStream(path)).stream;
   } catch (error) {
+    if (error instanceof CodedError) throw error;
     throw new CodedError('usage', `${name} cannot be read: ${messageOf(error)}`);
   }
 }
@@ -25,18 +40,23 @@ export async function* readInputFile(path: string, name = path): AsyncGenerator<
 /**
  * Splits at line feeds only: carriage returns and Unicode separators may be part of a string.
  *
- * @throws CodedError `bad_request` for a line that is not text
+ * @throws CodedError `bad_request` for a line that is not text, or that hides others
  */
 export async function* readScriptLines(chunks: AsyncIterable<Buffer>): AsyncGenerator<string> {
-  const notText = (line: number, reason: string): Error =>
-    new CodedError('bad_request', `line ${line} ${reason}`);
   let unfinished = '';
-  for await (const text of textOfStream(chunks, notText)) {
+  let isFirst = true;
+  const check = (line: string): void => {
+    if (isFirst && hidesLines(line)) throw scriptFault(1, hiddenLinesReason);
+    isFirst = false;
+  };
+  for await (const text of textOfStream(chunks, scriptFault)) {
     const [first = '', ...others] = text.split('\n');
     const lines = [unfinished + first, ...others];
     unfinished = lines.pop() ?? '';
+    if (lines[0] !== undefined) check(lines[0]);
     yield* lines;
   }
+  check(unfinished);
   yield unfinished;
 }
 

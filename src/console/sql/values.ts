@@ -37,7 +37,7 @@ export const valueFrom = (storageClass: StorageClass, text: string): Value => {
       return text;
     case 'integer':
       if (isInteger(trimmed)) return BigInt(trimmed);
-      throw new RangeError('Enter a whole number that fits in 64 bits.');
+      throw new RangeError('Enter a whole number that fits in 64 bits, or choose the type real.');
     case 'real':
       // A real would lose digits. As in SQL, the column's affinity decides whether it becomes one.
       if (isInteger(trimmed) && !Number.isSafeInteger(Number(trimmed))) return BigInt(trimmed);

@@ -2,6 +2,7 @@
 // script. The split is not a security boundary: see `ScriptRunner.#executeOne`.
 import { dumpStatementBytesMax } from '#base/limits.ts';
 import { FileDecoder } from '#base/text/decode.ts';
+import { hiddenLinesReason, hidesLines } from '#db/sql/line-ends.ts';
 import { keywordOf, type Token, tokenFrom } from '#db/sql/tokenizer.ts';
 import { scriptError } from '#protocol/load-errors.ts';
 
@@ -48,7 +49,7 @@ export function* readScript(chunks: Iterable<Uint8Array>): Generator<ScriptState
 const notText = (line: number, reason: string): Error =>
   scriptError(
     line,
-    `it ${reason}. To keep such bytes in a dump by sqlite3, load the database file instead. If this is a database file, it is encrypted or damaged.`,
+    `it ${reason}. To keep such bytes in a dump by sqlite3, load the database file instead. If this is a database file, it is encrypted or damaged`,
   );
 
 class Splitter {
@@ -72,6 +73,8 @@ class Splitter {
   }
 
   *split(isLast: boolean): Generator<ScriptStatement> {
+    if (this.#line === 1 && hidesLines(this.#pending.split('\n', 1)[0] ?? ''))
+      throw scriptError(1, `it ${hiddenLinesReason}`);
     for (;;) {
       const first = tokenFrom(this.#pending, 0);
       if (first === undefined) return;

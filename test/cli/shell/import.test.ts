@@ -112,6 +112,10 @@ test('a title stops the import, empty rows are counted, and headings are trimmed
   const { columns, messages } = await stores(rows, ',\nitem, price \n,\n\nChair,12\n,\n');
   assert.deepEqual(columns, ['item', 'price']);
   assert.match(messages, /left out 4 empty rows/);
+  await stores(rows, 'item,price\n  \nChair,12\n');
+  await refuses(/title.*--skip 1\b/, 'Prices,,2026-01-31\nitem,price,count\nChair,12,1\n');
+  await refuses(/title.*--skip 1\b/, 'sep=|\nitem|price\nChair|12\n');
+  await refuses(/line 1: a space stands before/, '"item", "price"\n"Chair", "12"\n');
   await stores([['']], 'name\n""\n\n');
 });
 
@@ -141,6 +145,9 @@ test('headings that fit only in part are no row, and swap no columns', async (t)
   const table = '(first, last)';
   await refuses(/"surname".*--skip 1/, 'first,surname\nAda,Byron\n', { table });
   await stores([['Ada', 'Byron']], 'first,surname\nAda,Byron\n', { table, options: '--skip 1' });
+  await stores([['Ada', 'Byron']], 'Last Name,ÄLTERER-name\nByron,Ada\n', {
+    table: '(älterer_name, last_name)',
+  });
   await refuses(/"surname"/, 'surname,first\nByron,Ada\n', { table, options: '--skip 1' });
 });
 
@@ -178,7 +185,23 @@ test('scripts and CSV are read in each encoding, and .once --bom writes a mark',
   }
   const { path } = await shell('.mode csv\n.once --bom FILE\nSELECT * FROM t;');
   assert.equal(readFileSync(path, 'utf8'), '\ufeff"é€"\r\n');
-  await refuses(/line 2: .*iconv -f WINDOWS-1252/, Buffer.from('name\né\n', 'latin1'));
+  await refuses(/line 3: .*iconv -f WINDOWS-1252/, Buffer.from('name\na\né\n', 'latin1'));
+});
+
+test('a script in another encoding, or whose comment would hide lines, does not begin', async (t) => {
+  const { stores, shell } = await setUp(t);
+  const rows = [['1'], ['2']];
+  await stores(rows, 'id\n1\n2\n');
+  for (const [script, cause] of [
+    [Buffer.from("DELETE FROM t;\nSELECT 'é';\n", 'latin1'), /line 2 is not valid UTF-8/],
+    ['DELETE FROM t -- only one\rWHERE id = 1;\r', /line 1 ends with a carriage return/],
+  ] as const) {
+    const result = await shell('.read FILE', 'f.sql', script);
+    assert.deepEqual([result.hasFailed, result.rows], [true, rows]);
+    assert.match(result.messages, cause);
+  }
+  const { rows: left } = await shell("DELETE FROM t\rWHERE id IN (1, '--\r'); -- one\r\n");
+  assert.deepEqual(left, [['2']]);
 });
 
 test('a random table, saved in any way, is imported unchanged or refused', async (t) => {

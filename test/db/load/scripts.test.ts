@@ -214,6 +214,12 @@ test('a dump gives the same in UTF-8 and UTF-16, and is refused in Windows-1252'
   assert.throws(() => buildDatabase(latin), refusal(3, advice));
 });
 
+test('a dump whose comment would hide its lines is refused', () => {
+  const dump = '-- my dump\rBEGIN;\rCREATE TABLE t(a);\rCOMMIT;\r';
+  for (const bytes of [1, 1000])
+    assert.throws(() => buildDatabase(dump, bytes), refusal(1, /carriage return alone/));
+});
+
 const requestOf = (text: string) => planScript(readScript([Buffer.from(text)])).request;
 
 test('a short dump is one request, without statistics, that keeps the counters of other tables', () => {

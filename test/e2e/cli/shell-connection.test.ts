@@ -216,19 +216,18 @@ test('.import stops at a bad line, and has imported exactly the rows before it',
     ['x,y\n9,z', '"x" is not a number for the INTEGER column id'],
     ['3,"open\n9,z', 'a quote is not closed'],
     ['3,"a"b\n9,z', 'a quoted field continues'],
-    ['3,M\xfcller\n9,z', 'it is not valid UTF-8 or UTF-16'],
     [`3,"${'x'.repeat(5 * 2 ** 20)}"\n`, 'the record is larger'],
     ['1,again\n9,z', 'UNIQUE constraint failed'],
   ] as const;
   const commands = cases.flatMap(([bad], at) => [
     `CREATE TABLE bad${at}(id INTEGER PRIMARY KEY ON CONFLICT FAIL, text)`,
-    `.import --skip 1 ${writeInput(`${at}.csv`, Buffer.from(good + bad, 'latin1'))} bad${at}`,
+    `.import --skip 1 ${writeInput(`${at}.csv`, good + bad)} bad${at}`,
     `SELECT group_concat(id, '+') v FROM bad${at}`,
   ]);
   const { stdout, stderr } = await shell(
     '.bail off',
     ...commands,
-    'BEGIN; DELETE FROM bad5',
+    'BEGIN; DELETE FROM bad4',
     commands.at(-2) ?? '',
     `${commands.at(-1)}; ROLLBACK`,
     `.import ${directory}/missing.csv t`,
@@ -238,7 +237,7 @@ test('.import stops at a bad line, and has imported exactly the rows before it',
     const report = `imported 2 rows \\(lines 2 to 5\\) into bad${at}; left out 1 empty row; to continue, use --skip 4`;
     assert.match(stderr, new RegExp(`line 6: ${reason}.*\n  ${report}`));
   }
-  assert.match(stderr, /into bad5; not committed yet/);
+  assert.match(stderr, /into bad4; not committed yet/);
   assert.match(stderr, /missing\.csv: it cannot be read.*\n {2}Nothing was imported/);
 });
 

@@ -88,7 +88,7 @@ const purge = async (node: AdminClient['node'], waitMs: number): Promise<void> =
   }
   if (vacuum.hasStaleData !== true) return;
   throw new CodedError(
-    'not_ready',
+    'safety_check',
     'the purge has finished, but rows without their parent or stale full-text indexes can still hold deleted data',
     { hint: 'Delete the rows and rebuild the indexes that it has listed, and run it again.' },
   );

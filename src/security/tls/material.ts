@@ -367,7 +367,7 @@ export const checkHttpsChain = (pem: string, label: string): void => {
   if (stray === undefined || [...linked].some(isRoot)) return;
   const nameOf = (name = ''): string => JSON.stringify(name.replaceAll('\n', ', '));
   throw certificateError(
-    `the chain of ${label} is broken: it has ${nameOf(stray.subject)}, which is not the issuer ${nameOf([...linked].at(-1)?.issuer)}`,
+    `the chain of ${label} is broken: it has ${nameOf(stray.subject)}, whose name or key is not that of the issuer ${nameOf([...linked].at(-1)?.issuer)}`,
     'Put the intermediate certificates of the CA that issued it after the leaf, and no others.',
   );
 };

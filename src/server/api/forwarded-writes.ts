@@ -23,6 +23,12 @@ const replicaWriteRefusal = errorResponse(
   'no',
 );
 
+const leavingRefusal = errorResponse(
+  'not_ready',
+  'This node is being removed from the cluster. Send this request to another.',
+  'no',
+);
+
 type Sender = Pick<AuditEvent, 'user' | 'token'>;
 
 const keyOf = ({ user, token }: Sender): string => `${user} ${token}`;
@@ -50,11 +56,12 @@ export class ForwardedWrites {
     const { kind } = header;
     if (isReadOnly(header) || kind === 'describe') return undefined;
     const isAllowed = this.#replicaWrites() || this.#members.otherVoters.includes(from);
+    const refusal = this.#members.record(from) === undefined ? leavingRefusal : replicaWriteRefusal;
     const requestId = printable(header.requestId);
     const event: AuditEvent = {
       event: 'forwarded',
       by: `node ${from}`,
-      ...(isAllowed ? {} : { code: replicaWriteRefusal.code }),
+      ...(isAllowed ? {} : { code: refusal.code }),
     };
     const details = { action: kind, requestId, address: printable(header.clientAddress) };
     const token = printable(credentialIdOf(header));
@@ -62,8 +69,8 @@ export class ForwardedWrites {
     this.#record(from, sender, event, details);
     if (isAllowed) return undefined;
     return encodeForwardReply({
-      status: replicaWriteRefusal.status,
-      json: renderErrorBody(replicaWriteRefusal, requestId),
+      status: refusal.status,
+      json: renderErrorBody(refusal, requestId),
       error: '',
       raftIndex: 0,
       servedBy: '',

@@ -107,7 +107,7 @@ test('TLS-26 a reload takes a joined chain, and keeps the previous one for each 
     [chain.slice(0, -100), /cut off/],
     [der, /DER format/],
     [intermediate.certificate + leaf, /wrong order/],
-    [leaf + foreign, /is broken: it has "CN=another", which is not the issuer "CN=issuing"/],
+    [leaf + foreign, /is broken: it has "CN=another", whose name or key .* issuer "CN=issuing"/],
   ] as const) {
     save('crt', content);
     const reload = material.tryReload();

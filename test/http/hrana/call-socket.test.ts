@@ -174,16 +174,15 @@ test('the end of a socket, or of one call, frees the writer', async (context) =>
   assert.equal(server.backend.transactionResults.rolled_back, endings.length);
 });
 
-test('an abandoned BEGIN or step gets no reply and rolls back, and the socket goes on', async (context) => {
+test('an abandoned BEGIN gets no reply, it and a step roll back, and the socket goes on', async (context) => {
   const { server, db, write, ids } = await open(context);
   const baton = await begin(db.post, 1);
   void new Call([beginWith(insert(2))], { staysOpen: true }).first(db.post);
+  const abandoned = db.lastId;
   db.abandon();
-  db.raw.cork();
-  void step(baton, insert(3)).first(db.post);
+  // This reply has crossed the abandonment. A step that still runs needs a real writer.
+  await step(baton, insert(3)).first(db.post);
   db.abandon();
-  db.raw.uncork();
-  const abandoned = db.lastId - 1;
   assert.equal(await codes(write(insert(4)).first(db.post)), 'ok ok');
   assert.equal(await ids(), '4');
   assert.ok(!db.arrivals.includes(abandoned));

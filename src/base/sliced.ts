@@ -1,5 +1,5 @@
 // Work whose duration depends on a client's input is written as a generator, which yields wherever
-// it may be paused. An API server runs it with `inSlices` (http/time-slices.ts).
+// it may be paused. An API server runs it with `inSlices` (service/time-slices.ts).
 
 /** Work that yields about every millisecond, and returns `Result`. Small work never yields. */
 export type Sliced<Result> = Generator<void, Result, void>;

@@ -7,17 +7,6 @@ import { CodedError } from '#base/errors.ts';
 import { cryptoRandom } from '#base/io/random.ts';
 import { payloadBytesMax, resultIdleMs } from '#base/limits.ts';
 import { atOnce } from '#base/sliced.ts';
-import type { Caller } from '#http/service/caller.ts';
-import {
-  type DataReply,
-  type DataRequest,
-  type DataResult,
-  emptyResult,
-  type RequestOptions,
-  type RestOfResult,
-  resultOf,
-} from '#http/service/data-request.ts';
-import { flattenReply, optionsOf, requestOf } from '#http/service/forwarded-request.ts';
 import {
   decodeForwardHeader,
   decodeForwardRequest,
@@ -29,11 +18,22 @@ import {
 import { type ListLimits, protoPieceBytes } from '#protocol/protobuf.ts';
 import { statementLimitsFor } from '#protocol/statement-codec.ts';
 import type { Auth } from '#security/auth/auth.ts';
+import type { Caller } from '#service/caller.ts';
+import {
+  type DataReply,
+  type DataRequest,
+  type DataResult,
+  emptyResult,
+  type RequestOptions,
+  type RestOfResult,
+  resultOf,
+} from '#service/data-request.ts';
+import { flattenReply, optionsOf, requestOf } from '#service/forwarded-request.ts';
+import { Charge, type MemoryAccount, noMemoryError } from '#service/memory-account.ts';
+import { inSlices } from '#service/time-slices.ts';
 import type { ClientCertificateOptions } from './client-certificates.ts';
 import { errorResponseFrom, renderErrorBody } from './error-response.ts';
-import { Charge, type MemoryAccount, noMemoryError } from './memory-account.ts';
 import { blobsMaxOf } from './parse-request.ts';
-import { inSlices } from './time-slices.ts';
 
 export interface ForwardedOptions {
   readonly auth: Pick<Auth, 'currentPrincipal'>;

@@ -1,6 +1,6 @@
 // Scans of JSON text that make up for what JSON.parse lacks: exact numbers, and the detection of
 // duplicate keys.
-import { findClosingQuote } from './sliced-json.ts';
+import { findClosingQuote } from '#base/json/sliced-json.ts';
 
 const [quote, colon] = [0x22, 0x3a];
 

@@ -3,6 +3,7 @@
 // INTEGER; any other is a REAL.
 
 import { isUtf8 } from 'node:buffer';
+import { JsonLimitError, jsonPieceLength, parseJsonSliced } from '#base/json/sliced-json.ts';
 import { checkStrictJson } from '#base/json/strict-json.ts';
 import {
   bodyBytesMax,
@@ -15,9 +16,8 @@ import {
 import { itemsOfText, Pace, type Sliced } from '#base/sliced.ts';
 import type { Sql, Statement, Value } from '#protocol/command.ts';
 import { integerOf } from '#protocol/statement-codec.ts';
+import { TextTable } from '#service/data-request.ts';
 import { countKeys, firstPlaceholder, withPlaceholders } from './json-scan.ts';
-import { TextTable } from './service/data-request.ts';
-import { JsonLimitError, jsonPieceLength, parseJsonSliced } from './sliced-json.ts';
 
 /** Why a body was rejected, in rqlite's wording where it has one. */
 export interface BodyFault {

@@ -1,5 +1,5 @@
 // Replies of the node that both the API server and lower layers use. The interface that returns
-// them is `Backend` in http/backend.ts.
+// them is `Backend` in service/backend.ts.
 import type { WriteRefusal } from './write-request.ts';
 
 /** The reason why an operation failed. It becomes a coded error. */

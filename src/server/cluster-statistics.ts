@@ -4,8 +4,8 @@
 import { singleFlight } from '#base/io/single-flight.ts';
 import { type StatementTotals, sumStatistics } from '#base/telemetry/statement-statistics.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import type { Backend } from '#http/backend.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
+import type { Backend } from '#service/backend.ts';
 import { askOthers } from './ask-members.ts';
 import type { RaftNode } from './raft-node.ts';
 

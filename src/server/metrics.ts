@@ -2,10 +2,10 @@
 
 import type { Sample } from '#base/telemetry/exposition.ts';
 import { votingNames } from '#cluster/membership/members.ts';
-import type { NodeMetrics } from '#http/backend.ts';
 import type { AuditState } from '#security/audit/audit-log.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
 import { diskSamples } from '#server/disk/disk-monitor.ts';
+import type { NodeMetrics } from '#service/backend.ts';
 import type { RaftNode } from './raft-node.ts';
 
 /** An API server that exits during collection is omitted. */

@@ -1,11 +1,11 @@
 // Lists the running requests and the open transaction of this node, and cancels one of them here
 // or on any member.
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import type { ListedQuery, RunningQuery } from '#http/backend.ts';
-import type { KillResult } from '#http/service/running-requests.ts';
 import type { DoneReply } from '#protocol/backend.ts';
 import { refused } from '#protocol/write-request.ts';
 import type { ApiServers } from '#server/api/api-servers.ts';
+import type { ListedQuery, RunningQuery } from '#service/backend.ts';
+import type { KillResult } from '#service/running-requests.ts';
 import { askOthers, isReadReplica } from './ask-members.ts';
 import type { RaftNode } from './raft-node.ts';
 

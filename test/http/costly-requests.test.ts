@@ -7,7 +7,7 @@ import { prettyJson } from '#http/go-json.ts';
 import { firstPlaceholder, withPlaceholders } from '#http/json-scan.ts';
 import { WriteQueue } from '#http/queue/write-queue.ts';
 import { queueDefaults } from '#test/config/support.ts';
-import { testCaller } from './service/support.ts';
+import { testCaller } from '#test/service/support.ts';
 import { openTestApiServer } from './test-api-server.ts';
 
 test('pretty output matches JSON.stringify, and a large result stays compact', async (t) => {

@@ -15,8 +15,6 @@ import { ReaderConnections } from '#db/reader/reader-connections.ts';
 import { openWriter } from '#db/writer/open-writer.ts';
 import type { AppliedBatch, Writer } from '#db/writer/writer.ts';
 import type { ApiServer } from '#http/api-server.ts';
-import type { Backend, NodeView, RunningQuery } from '#http/backend.ts';
-import type { KillResult } from '#http/service/running-requests.ts';
 import type { DoubleQuotedStrings } from '#protocol/authorization.ts';
 import type { BackendRefusal, ClusterNode } from '#protocol/backend.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
@@ -24,6 +22,8 @@ import { decodeForwardReply, encodeForwardRequest } from '#protocol/forward.ts';
 import { refused } from '#protocol/write-request.ts';
 import { LeaderTransactions } from '#replication/transactions/transactions.ts';
 import type { UsersReply } from '#security/auth/auth-file-watcher.ts';
+import type { Backend, NodeView, RunningQuery } from '#service/backend.ts';
+import type { KillResult } from '#service/running-requests.ts';
 import { captureSettings } from '../db/support.ts';
 import { openLocalWrites } from './local-writes.ts';
 

@@ -1,12 +1,12 @@
 // What an API server admits when its node has little memory.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Charge, MemoryAccount } from '#http/memory-account.ts';
 import { decodeForwardHeader } from '#protocol/forward.ts';
+import { Charge, MemoryAccount } from '#service/memory-account.ts';
 import { newUser } from '#test/e2e/support/token-users.ts';
 import { eventually } from '#test/harness/wait.ts';
+import { openServerPair } from '#test/service/server-pair.ts';
 import { openStream, SocketClient } from './hrana/socket-client.ts';
-import { openServerPair } from './service/server-pair.ts';
 import { openTestApiServer } from './test-api-server.ts';
 
 const mib = 2 ** 20;

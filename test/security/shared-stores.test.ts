@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { atOnce } from '#base/sliced.ts';
-import { MemoryAccount } from '#http/memory-account.ts';
-import { defaultOptions } from '#http/service/data-request.ts';
 import { encodeForwardRequest } from '#protocol/forward.ts';
 import { refused } from '#protocol/write-request.ts';
+import { defaultOptions } from '#service/data-request.ts';
+import { MemoryAccount } from '#service/memory-account.ts';
 import { queueDefaults } from '#test/config/support.ts';
 import { eventually } from '#test/harness/wait.ts';
 import { codesOf, execute, HranaClient } from '#test/http/hrana/client.ts';

@@ -6,8 +6,8 @@ import { idOfToken } from '#security/auth/credentials.ts';
 import { queueDefaults } from '#test/config/support.ts';
 import { newUser } from '#test/e2e/support/token-users.ts';
 import { sendRequest } from '#test/harness/request.ts';
-import { openServerPair } from '#test/http/service/server-pair.ts';
 import { recordProposals, testUsers } from '#test/http/test-api-server.ts';
+import { openServerPair } from '#test/service/server-pair.ts';
 
 const app = newUser('app', { perms: ['query', 'execute', 'changes'], audit_reads: true });
 const token = idOfToken(app.bearer.slice('Bearer '.length));

@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { MemberOverview } from '#cluster/peers/overview-message.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import type { RunningQuery } from '#http/backend.ts';
-import type { KillResult } from '#http/service/running-requests.ts';
 import { collectOverview, serveOverview } from '#server/cluster-overview.ts';
 import type { RaftNode } from '#server/raft-node.ts';
 import { killAnywhere, type RequestHosts, serveKill } from '#server/running-queries.ts';
+import type { RunningQuery } from '#service/backend.ts';
+import type { KillResult } from '#service/running-requests.ts';
 import { eventually } from '#test/harness/wait.ts';
 import { openNodePair } from './node-pair.ts';
 

@@ -41,6 +41,7 @@ export const parts: Readonly<Record<string, readonly string[]>> = {
   cluster: ['.', 'snapshot', 'consistency', 'cdc'],
   backup: ['.'],
   console: ['.'],
+  service: ['.'],
   http: ['.'],
   server: ['.'],
   'certs-tool': ['.'],
@@ -70,6 +71,13 @@ export const allowedImporters: Readonly<Record<string, readonly string[]>> = {
 
 const layersWithEffects = layers.filter((layer) => !pureLayers.includes(layer));
 const browserLayers = ['base', 'base/text', 'base/identity', 'base/json', 'db/sql'];
+/** What an API server reaches only through other processes. */
+const nodeInternals = [
+  ...layers.filter((layer) => layer.startsWith('db/') && layer !== 'db/sql'),
+  'raft',
+  'replication/raft-log',
+  'replication/transport',
+];
 
 /** Lower layers that a layer must not import either. */
 export const forbiddenImports: Readonly<Record<string, readonly string[]>> = {
@@ -78,12 +86,8 @@ export const forbiddenImports: Readonly<Record<string, readonly string[]>> = {
   protocol: layersWithEffects.filter((layer) => layer !== 'base/io'),
   'db/sql': layers.filter((layer) => !browserLayers.includes(layer)),
   console: layers.filter((layer) => !browserLayers.includes(layer)),
-  http: [
-    ...layers.filter((layer) => layer.startsWith('db/') && layer !== 'db/sql'),
-    'raft',
-    'replication/raft-log',
-    'replication/transport',
-  ],
+  service: nodeInternals,
+  http: nodeInternals,
   cli: ['db/writer', 'db/reader'],
 };
 
@@ -120,6 +124,7 @@ export const moduleRules: readonly ModuleRule[] = [
     module: 'node:timers/promises',
     only: [
       'cluster/renewal/',
+      'service/',
       'http/',
       'server/',
       'certs-tool/',

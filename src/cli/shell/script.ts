@@ -8,7 +8,7 @@ import { type DecodingFault, textOfStream } from '#base/text/decode.ts';
 import { hiddenLinesReason, hidesLines } from '#db/sql/line-ends.ts';
 import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 import { isTemporaryCreate } from '#db/sql/unused-state.ts';
-import { splitSql } from '#http/hrana/sql-text.ts';
+import { splitSql } from '#service/sql-text.ts';
 
 const scriptFault: DecodingFault = (line, reason) =>
   new CodedError('bad_request', `line ${line} ${reason}`);

@@ -6,7 +6,7 @@ import { atOnce } from '#base/sliced.ts';
 import { type ApiClient, workTimeoutMs } from '#cli/client/api-client.ts';
 import { quoteName } from '#db/sql/names.ts';
 import { type Control, controlFrom, followControl } from '#db/sql/transaction-levels.ts';
-import { type ClassifiedSql, noOperation, splitSql } from '#http/hrana/sql-text.ts';
+import { type ClassifiedSql, noOperation, splitSql } from '#service/sql-text.ts';
 import {
   type ReportedLimits,
   type RunOptions,

@@ -20,9 +20,9 @@ import {
   socketPingMs,
   socketRefusableBytesMax,
 } from '#http/limits.ts';
-import { Charge, noMemoryError } from '#http/memory-account.ts';
 import { readingTimeMs, recordCompletion } from '#http/plugins/responses.ts';
-import { nextSlice } from '#http/time-slices.ts';
+import { Charge, noMemoryError } from '#service/memory-account.ts';
+import { nextSlice } from '#service/time-slices.ts';
 import type { FrameBoundaries } from './frame-boundaries.ts';
 import { FrameFeed } from './frame-feed.ts';
 

@@ -6,8 +6,8 @@
 import type { Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { socketChunkBytesMin } from '#http/limits.ts';
-import { nextSlice, sliceMs } from '#http/time-slices.ts';
 import { holdInput, releaseInput } from '#security/tls/socket-input.ts';
+import { nextSlice, sliceMs } from '#service/time-slices.ts';
 import { FrameBoundaries } from './frame-boundaries.ts';
 import { type InputBudgets, inputCostUs } from './input-budget.ts';
 

@@ -5,7 +5,7 @@ import type { Socket } from 'node:net';
 import { sourceOf } from '#base/io/addresses.ts';
 import { RoundRobin } from '#base/io/round-robin.ts';
 import { pipelinedBytesMax, pipelinedRequestsMax } from '#http/limits.ts';
-import { Charge, type MemoryAccount } from '#http/memory-account.ts';
+import { Charge, type MemoryAccount } from '#service/memory-account.ts';
 import type { ConnectionTable } from './connection-table.ts';
 
 /** What the objects of a request and its response count as, and each name or value of a header. */

@@ -10,8 +10,8 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
 import { sourceOf } from '#base/io/addresses.ts';
 import { RoundRobin } from '#base/io/round-robin.ts';
-import type { MemoryAccount } from '#http/memory-account.ts';
-import { nextSlice } from '#http/time-slices.ts';
+import type { MemoryAccount } from '#service/memory-account.ts';
+import { nextSlice } from '#service/time-slices.ts';
 import type { ConnectionTable } from './connection-table.ts';
 import { type InputBudgets, inputCostUs } from './input-budget.ts';
 import { Pipelines } from './pipelines.ts';

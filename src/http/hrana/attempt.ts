@@ -9,8 +9,8 @@
 
 import { CodedError, type ErrorCode } from '#base/errors.ts';
 import { statusOf } from '#http/error-response.ts';
-import type { DataRequest } from '#http/service/data-request.ts';
 import { refused, type WriteRefusal } from '#protocol/write-request.ts';
+import type { DataRequest } from '#service/data-request.ts';
 
 /** What the client has said about a request. */
 export interface AttemptOptions {

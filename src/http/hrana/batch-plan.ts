@@ -4,9 +4,9 @@
 
 import { unreachable } from '#base/invariant.ts';
 import { bulkStepTarget } from '#protocol/bulk-step.ts';
+import { type BoundSql, type ClassifiedSql, estimatedBytesOf } from '#service/sql-text.ts';
 import { isDataStatement } from './counters.ts';
 import { type Condition, Failure } from './messages.ts';
-import { type BoundSql, type ClassifiedSql, estimatedBytesOf } from './sql-text.ts';
 
 /** How a step of a batch has ended. */
 export type StepOutcome = 'ok' | 'error' | 'skipped';

@@ -3,17 +3,17 @@
 import { statementsMax } from '#base/limits.ts';
 import { Pace, type Sliced } from '#base/sliced.ts';
 import type { Value } from '#protocol/command.ts';
-import { type BoundStep, sqlOf } from './batch-plan.ts';
-import { disablesForeignKeys, refuseUnusedSetting } from './closing.ts';
-import type { DataClient } from './data-client.ts';
-import { type BatchStep, Failure, type HranaStatement, type SqlSource } from './messages.ts';
 import {
   type BoundSql,
   type ClassifiedSql,
   noOperation,
   parameterNames,
   splitSql,
-} from './sql-text.ts';
+} from '#service/sql-text.ts';
+import { type BoundStep, sqlOf } from './batch-plan.ts';
+import { disablesForeignKeys, refuseUnusedSetting } from './closing.ts';
+import type { DataClient } from './data-client.ts';
+import { type BatchStep, Failure, type HranaStatement, type SqlSource } from './messages.ts';
 import type { Stream } from './stream.ts';
 
 const manyStatements = new Failure(

@@ -8,11 +8,11 @@ import { CodedError } from '#base/errors.ts';
 import type { Sliced } from '#base/sliced.ts';
 import { BoundedSocket, closeCodes } from '#http/connections/bounded-socket.ts';
 import { idleConnectionMs, requestOverheadBytes } from '#http/limits.ts';
-import { type Charge, noCharge, noMemoryError } from '#http/memory-account.ts';
 import { callerOf, recheckAccess } from '#http/plugins/auth.ts';
 import { stoppingError } from '#http/plugins/errors.ts';
 import { parseJsonBody, validated } from '#http/plugins/schemas.ts';
-import { inSlices } from '#http/time-slices.ts';
+import { type Charge, noCharge, noMemoryError } from '#service/memory-account.ts';
+import { inSlices } from '#service/time-slices.ts';
 import {
   attemptFieldsFrom,
   type ClientMessage,

@@ -5,10 +5,10 @@
 
 import type { Sliced } from '#base/sliced.ts';
 import { isChange, type Role, unusedSettingRefusal, unusedSettings } from '#db/sql/unused-state.ts';
+import { type ClassifiedSql, splitSql } from '#service/sql-text.ts';
 import { initialPragmas } from './batons.ts';
 import type { DataClient } from './data-client.ts';
 import { Failure, type StreamRequest } from './messages.ts';
-import { type ClassifiedSql, splitSql } from './sql-text.ts';
 import type { Stream } from './stream.ts';
 
 /**

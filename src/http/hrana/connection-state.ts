@@ -4,8 +4,9 @@
 import { Pace, type Sliced } from '#base/sliced.ts';
 import type { Pragma } from '#db/sql/pragmas.ts';
 import { isChange } from '#db/sql/unused-state.ts';
-import { TextTable } from '#http/service/data-request.ts';
 import type { Sql, Statement } from '#protocol/command.ts';
+import { TextTable } from '#service/data-request.ts';
+import { type BoundSql, type ClassifiedSql, noOperation } from '#service/sql-text.ts';
 import { type IdleState, initialPragmas, keysAsked } from './batons.ts';
 import {
   type ChangesSource,
@@ -17,7 +18,6 @@ import {
 import type { DataClient } from './data-client.ts';
 import { Failure } from './messages.ts';
 import { emptyOutput, type Output } from './results.ts';
-import { type BoundSql, type ClassifiedSql, noOperation } from './sql-text.ts';
 
 export const defaultPragmasOf = (client: DataClient): readonly string[] =>
   client.startsWithoutForeignKeys ? [] : initialPragmas;

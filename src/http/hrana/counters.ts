@@ -6,9 +6,9 @@
 import { Pace, type Sliced } from '#base/sliced.ts';
 import { headTokensMax, isDataHead, makesCalls, type Written } from '#db/sql/counter-calls.ts';
 import { itemsOfToken, nameOf, tokenFrom, tokensIn, tokensOf } from '#db/sql/tokenizer.ts';
+import { type ClassifiedSql, firstKeyword, joinStatements } from '#service/sql-text.ts';
 import { Failure } from './messages.ts';
 import type { Output } from './results.ts';
-import { type ClassifiedSql, firstKeyword, joinStatements } from './sql-text.ts';
 
 /**
  * The values of last_insert_rowid(), changes() and total_changes(). They are decimal strings,

@@ -5,23 +5,23 @@ import type { FastifyRequest } from 'fastify';
 import { type CodedError, fullMessageOf } from '#base/errors.ts';
 import type { Awaitable } from '#base/io/awaitable.ts';
 import type { Sliced } from '#base/sliced.ts';
-import type { Charge } from '#http/memory-account.ts';
 import { callerOf } from '#http/plugins/auth.ts';
-import type { Caller, ClientConnection } from '#http/service/caller.ts';
+import type { Holder } from '#protocol/forward.ts';
+import { renderBits } from '#protocol/outcome.ts';
+import { sqlFailureCodeOf } from '#protocol/statement-cost.ts';
+import { refused, type WriteRefusal, withoutDoubt } from '#protocol/write-request.ts';
+import { libsqlFreshnessMs } from '#security/auth/user-limits.ts';
+import type { Caller, ClientConnection } from '#service/caller.ts';
 import {
   type DataRequest,
   defaultOptions,
   type ReplyTo,
   type RequestOptions,
   type RestOfResult,
-} from '#http/service/data-request.ts';
-import type { FailureCode } from '#http/service/statement-counts.ts';
-import { inSlices, nextSlice, sliceMs } from '#http/time-slices.ts';
-import type { Holder } from '#protocol/forward.ts';
-import { renderBits } from '#protocol/outcome.ts';
-import { sqlFailureCodeOf } from '#protocol/statement-cost.ts';
-import { refused, type WriteRefusal, withoutDoubt } from '#protocol/write-request.ts';
-import { libsqlFreshnessMs } from '#security/auth/user-limits.ts';
+} from '#service/data-request.ts';
+import type { Charge } from '#service/memory-account.ts';
+import type { FailureCode } from '#service/statement-counts.ts';
+import { inSlices, nextSlice, sliceMs } from '#service/time-slices.ts';
 import type { Attempt } from './attempt.ts';
 import { failureOf } from './failures.ts';
 import type { Failure } from './messages.ts';

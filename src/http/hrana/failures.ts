@@ -3,8 +3,8 @@
 import type { ErrorCode } from '#base/errors.ts';
 import { foreignKeyMessage } from '#protocol/outcome.ts';
 import type { WriteRefusal } from '#protocol/write-request.ts';
+import { type ClassifiedSql, firstKeyword } from '#service/sql-text.ts';
 import { Failure } from './messages.ts';
-import { type ClassifiedSql, firstKeyword } from './sql-text.ts';
 
 export const sqlError = (message: string): Failure => new Failure('SQLITE_ERROR', message);
 export const syntaxError = (sql: ClassifiedSql): Failure =>

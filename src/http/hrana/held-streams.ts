@@ -6,8 +6,8 @@ import { randomBytes } from 'node:crypto';
 import type { FastifyRequest } from 'fastify';
 import { transactionTotalMs } from '#base/limits.ts';
 import { requestOverheadBytes } from '#http/limits.ts';
-import { Charge } from '#http/memory-account.ts';
 import { idleStreamsMax } from '#replication/transactions/idle-streams.ts';
+import { Charge } from '#service/memory-account.ts';
 import { DataClient } from './data-client.ts';
 import type { Stream } from './stream.ts';
 

@@ -5,8 +5,9 @@
 
 import { unreachable } from '#base/invariant.ts';
 import { type Awaitable, andThen, inOrder } from '#base/io/awaitable.ts';
-import { resultLostCode } from '#http/service/writes.ts';
 import { bulkStepTarget } from '#protocol/bulk-step.ts';
+import { noOperation } from '#service/sql-text.ts';
+import { resultLostCode } from '#service/writes.ts';
 import { type BoundStep, holds, type Plan, planOf, type StepOutcome, sqlOf } from './batch-plan.ts';
 import { Binder, onlyStatementOf } from './binder.ts';
 import { closesNextIn, refuseUnusedSetting } from './closing.ts';
@@ -31,7 +32,6 @@ import {
 } from './results.ts';
 import type { PendingStep } from './saved-stream.ts';
 import { withScriptJoined, withWritesJoined } from './script-joining.ts';
-import { noOperation } from './sql-text.ts';
 import type { Stream } from './stream.ts';
 
 /** What a transport puts around the response to a request. */

@@ -1,9 +1,9 @@
 // Turns the replies of the data service into the outputs of statements, and reserves their memory.
 
 import { type Awaitable, inOrder } from '#base/io/awaitable.ts';
-import type { DataResult, RestOfResult } from '#http/service/data-request.ts';
-import { resultLostCode } from '#http/service/writes.ts';
 import { bufferOf } from '#protocol/protobuf.ts';
+import type { DataResult, RestOfResult } from '#service/data-request.ts';
+import { resultLostCode } from '#service/writes.ts';
 import { withOriginalColumnNames } from './counters.ts';
 import type { DataClient } from './data-client.ts';
 import { foreignKeyViolation, tooLarge } from './failures.ts';

@@ -10,7 +10,7 @@ import { andThen } from '#base/io/awaitable.ts';
 import { closedObject } from '#base/json/shapes.ts';
 import { empty } from '#http/openapi/schemas.ts';
 import { prepareError, stoppingError } from '#http/plugins/errors.ts';
-import { inSlices } from '#http/time-slices.ts';
+import { inSlices } from '#service/time-slices.ts';
 import { callSocketPath, callSubprotocol } from './call-messages.ts';
 import { CallSocket } from './call-socket.ts';
 import {

@@ -9,9 +9,10 @@ import { type Awaitable, andThen } from '#base/io/awaitable.ts';
 import { atOnce, type Sliced } from '#base/sliced.ts';
 import type { ErrorResponse } from '#http/error-response.ts';
 import { callerOf } from '#http/plugins/auth.ts';
-import { isDenial } from '#http/service/caller.ts';
 import { isTransactionId } from '#protocol/command.ts';
 import { formatMark, markPattern } from '#protocol/mark.ts';
+import { isDenial } from '#service/caller.ts';
+import { splitSql } from '#service/sql-text.ts';
 import { Attempt, DeadlineMissed, Interrupted, isTransient, OutcomeUnknown } from './attempt.ts';
 import { type Baton, formatBaton, type IdleState, parseBaton } from './batons.ts';
 import {
@@ -24,7 +25,6 @@ import {
 import type { Pieces } from './response-body.ts';
 import { emptyOutput, renderResult } from './results.ts';
 import { batonMembers, type Exchange, renderFailure, type Sending, serve } from './serve.ts';
-import { splitSql } from './sql-text.ts';
 import { ExpiredBaton, type Stream } from './stream.ts';
 
 export const keySchema = Type.String({

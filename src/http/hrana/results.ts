@@ -7,9 +7,9 @@
 // A large result is cut into chunks after any row, so a chunk need not be valid JSON. Rows stay
 // text: they are already what the client needs, and would take far more memory as objects.
 import type { Awaitable } from '#base/io/awaitable.ts';
+import { splitJsonElements } from '#base/json/sliced-json.ts';
 import { itemsOfText, Pace, type Sliced } from '#base/sliced.ts';
 import { largeResponseBytes } from '#http/limits.ts';
-import { splitJsonElements } from '#http/sliced-json.ts';
 import { isHranaError } from '#protocol/outcome.ts';
 import { Failure } from './messages.ts';
 

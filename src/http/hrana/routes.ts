@@ -13,7 +13,7 @@ import { statusOf } from '#http/error-response.ts';
 import { empty } from '#http/openapi/schemas.ts';
 import { prepareError } from '#http/plugins/errors.ts';
 import { querySchema } from '#http/query-parameters.ts';
-import { inSlices } from '#http/time-slices.ts';
+import { inSlices } from '#service/time-slices.ts';
 import { type Baton, formatBaton } from './batons.ts';
 import { isFinalRollback } from './closing.ts';
 import type { Interpreter } from './interpreter.ts';

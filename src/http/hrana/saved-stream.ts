@@ -5,10 +5,10 @@
 import { randomUUID } from 'node:crypto';
 import { cryptoRandom } from '#base/io/random.ts';
 import { firstBatonToken, holderOf, newRoutedId } from '#protocol/forward.ts';
+import type { ClassifiedSql } from '#service/sql-text.ts';
 import { type Baton, type CarriedTransaction, fitsInBaton, type IdleState } from './batons.ts';
 import type { ConnectionState } from './connection-state.ts';
 import { initialCounters } from './counters.ts';
-import type { ClassifiedSql } from './sql-text.ts';
 
 export interface Transaction {
   readonly id: string;

@@ -2,7 +2,7 @@
 // the leader and, outside a transaction, a log entry.
 
 import { type Control, controlFrom, followControl } from '#db/sql/transaction-levels.ts';
-import { type ClassifiedSql, joinStatements } from './sql-text.ts';
+import { type ClassifiedSql, joinStatements } from '#service/sql-text.ts';
 
 /** Joins each write with the reads and writes that follow it. This suits any script. */
 export const withWritesJoined = (

@@ -4,9 +4,9 @@
 import type { FastifyRequest } from 'fastify';
 import type { ErrorCode } from '#base/errors.ts';
 import type { BoundedSocket } from '#http/connections/bounded-socket.ts';
-import type { Charge } from '#http/memory-account.ts';
 import { reportError } from '#http/plugins/errors.ts';
-import { nextSlice } from '#http/time-slices.ts';
+import type { Charge } from '#service/memory-account.ts';
+import { nextSlice } from '#service/time-slices.ts';
 import { failureMessage, partMessage, successMessage } from './call-messages.ts';
 import type { CallConnection } from './data-client.ts';
 import type { HeldStreams } from './held-streams.ts';

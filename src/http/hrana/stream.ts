@@ -13,12 +13,18 @@ import { unreachable } from '#base/invariant.ts';
 import { type Awaitable, andThen, inOrder } from '#base/io/awaitable.ts';
 import { firstStepBytesMax } from '#base/limits.ts';
 import { findUnsetCounter, mayCallCounters, type UnsetCounter } from '#db/sql/counter-calls.ts';
-import { isDenial, isUnauthorizedSql } from '#http/service/caller.ts';
-import type { DataResult, Opened, RestOfResult, SqlRequest } from '#http/service/data-request.ts';
 import type { Sql } from '#protocol/command.ts';
 import type { BatonClaim } from '#protocol/forward.ts';
 import { foreignKeyMessage, isForeignKeyFailure } from '#protocol/outcome.ts';
 import { refused, type WriteRefusal } from '#protocol/write-request.ts';
+import { isDenial, isUnauthorizedSql } from '#service/caller.ts';
+import type { DataResult, Opened, RestOfResult, SqlRequest } from '#service/data-request.ts';
+import {
+  type BoundSql,
+  type ClassifiedSql,
+  estimatedBytesOf,
+  firstKeyword,
+} from '#service/sql-text.ts';
 import { describeUnknownOutcome } from './attempt.ts';
 import { type Baton, type IdleState, initialPragmas } from './batons.ts';
 import { ConnectionState, defaultPragmasOf } from './connection-state.ts';
@@ -55,7 +61,6 @@ import {
   savedIn,
   type Transaction,
 } from './saved-stream.ts';
-import { type BoundSql, type ClassifiedSql, estimatedBytesOf, firstKeyword } from './sql-text.ts';
 
 /**
  * In the states `lost` and `failed`, statements fail with `reason` until ROLLBACK. If the stream

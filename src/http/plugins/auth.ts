@@ -7,12 +7,12 @@ import { invariant } from '#base/invariant.ts';
 import { type Awaitable, andThen } from '#base/io/awaitable.ts';
 import type { RefusedIdentity } from '#http/client-certificates.ts';
 import { type ErrorResponse, errorResponse } from '#http/error-response.ts';
-import { type Caller, type ClientConnection, checkAccess } from '#http/service/caller.ts';
 import type { AuditEvent } from '#security/audit/audit-event.ts';
 import type { Auth } from '#security/auth/auth.ts';
 import { parseBearerToken } from '#security/auth/credentials.ts';
 import { type Login, loginOf, type Principal } from '#security/auth/principal.ts';
 import type { IssuedCertificate } from '#security/tls/deny-list.ts';
+import { type Caller, type ClientConnection, checkAccess } from '#service/caller.ts';
 import { loggedPath } from './audit.ts';
 import { HttpError } from './errors.ts';
 

@@ -15,9 +15,9 @@ import {
   unreadBytesPerMs,
   unreadRefillBytesPerMs,
 } from '#http/limits.ts';
-import { type Charge, noMemoryError } from '#http/memory-account.ts';
 import { type AuthReload, endsWork } from '#security/auth/auth-file.ts';
 import { credentialIdOf, type Login } from '#security/auth/principal.ts';
+import { type Charge, noMemoryError } from '#service/memory-account.ts';
 import { rejectSlowRequest } from './errors.ts';
 
 const empty = Buffer.alloc(0);

@@ -4,20 +4,20 @@
 import type { FastifyContextConfig, FastifyRequest } from 'fastify';
 import type { ErrorCode } from '#base/errors.ts';
 import { invariant } from '#base/invariant.ts';
-import type { Backend } from '#http/backend.ts';
 import type { ClientCertificates } from '#http/client-certificates.ts';
 import type { Connection, ConnectionTable } from '#http/connections/connection-table.ts';
 import type { Listener } from '#http/connections/listener.ts';
 import type { ApiServerCounters } from '#http/counters.ts';
-import { Charge, type MemoryAccount, noCharge } from '#http/memory-account.ts';
 import type { Content } from '#http/openapi/schemas.ts';
 import { parametersFrom, type QueryParameters } from '#http/query-parameters.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
-import type { ChangeStreams } from '#http/service/change-streams.ts';
-import type { DataService } from '#http/service/data-service.ts';
-import type { ReadAudit } from '#http/service/read-audit.ts';
 import type { Login, Permission } from '#security/auth/principal.ts';
 import type { CertificateExpiry } from '#security/tls/certificate-expiry.ts';
+import type { Backend } from '#service/backend.ts';
+import type { ChangeStreams } from '#service/change-streams.ts';
+import type { DataService } from '#service/data-service.ts';
+import { Charge, type MemoryAccount, noCharge } from '#service/memory-account.ts';
+import type { ReadAudit } from '#service/read-audit.ts';
 import type { RequestAudit } from './audit.ts';
 import type { RequestBodies } from './bodies.ts';
 

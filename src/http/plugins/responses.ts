@@ -4,7 +4,6 @@ import type { ServerResponse } from 'node:http';
 import { PassThrough, Readable } from 'node:stream';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { CodedError } from '#base/errors.ts';
-import type { ByteSource } from '#http/backend.ts';
 import { jsonType, prettyJson } from '#http/go-json.ts';
 import {
   anonymousSliceBytes,
@@ -13,7 +12,8 @@ import {
   responseGraceMs,
   responseSliceBytes,
 } from '#http/limits.ts';
-import { Charge } from '#http/memory-account.ts';
+import type { ByteSource } from '#service/backend.ts';
+import { Charge } from '#service/memory-account.ts';
 import { BodyDiscarder, isBodyless } from './bodies.ts';
 
 export const registerResponseHooks = (app: FastifyInstance): void => {

@@ -9,6 +9,7 @@ import { type Static, type TSchema, type TUnsafe, Unsafe } from 'typebox';
 import { CodedError } from '#base/errors.ts';
 import { type Awaitable, andThen, callBack } from '#base/io/awaitable.ts';
 import { ajvOptions, explainMismatch } from '#base/json/schema.ts';
+import { JsonLimitError, jsonPieceLength, parseJsonSliced } from '#base/json/sliced-json.ts';
 import { checkStrictJson } from '#base/json/strict-json.ts';
 import { jsonDepthMax } from '#base/limits.ts';
 import type { Sliced } from '#base/sliced.ts';
@@ -21,8 +22,7 @@ import {
   queryFormats,
   querySchema,
 } from '#http/query-parameters.ts';
-import { JsonLimitError, jsonPieceLength, parseJsonSliced } from '#http/sliced-json.ts';
-import { inSlices } from '#http/time-slices.ts';
+import { inSlices } from '#service/time-slices.ts';
 import { bodyOf } from './bodies.ts';
 
 const ajv = new Ajv({

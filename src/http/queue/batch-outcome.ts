@@ -1,12 +1,12 @@
 // Interprets the reply to a batch of queued writes and decides whether to retry it.
 
 import type { Applied, ErrorCode } from '#base/errors.ts';
+import { parseJsonSliced } from '#base/json/sliced-json.ts';
 import type { Sliced } from '#base/sliced.ts';
 import { errorResponseFrom } from '#http/error-response.ts';
 import { queueRetryMsMax, queueUnknownOutcomeMsMax } from '#http/limits.ts';
-import type { DataResult } from '#http/service/data-request.ts';
-import { parseJsonSliced } from '#http/sliced-json.ts';
 import { repeatedRollbackError, resultTooLargePrefix } from '#protocol/outcome.ts';
+import type { DataResult } from '#service/data-request.ts';
 import type { QueueFault } from './queued-write.ts';
 
 /** How a batch ended. */

@@ -4,10 +4,10 @@ import type { Applied, ErrorCode } from '#base/errors.ts';
 import { invariant } from '#base/invariant.ts';
 import { statementsMax } from '#base/limits.ts';
 import { mayCallCounters } from '#db/sql/counter-calls.ts';
-import type { Caller } from '#http/service/caller.ts';
-import { type SqlRequest, TextTable } from '#http/service/data-request.ts';
 import type { Sql } from '#protocol/command.ts';
 import { credentialIdOf } from '#security/auth/principal.ts';
+import type { Caller } from '#service/caller.ts';
+import { type SqlRequest, TextTable } from '#service/data-request.ts';
 
 /** Why a queued write failed, wholly or in part. */
 export interface QueueFault {

@@ -14,8 +14,8 @@ import {
   queueRetryMs,
   queueWaitersMax,
 } from '#http/limits.ts';
-import type { DataService } from '#http/service/data-service.ts';
-import { inSlices } from '#http/time-slices.ts';
+import type { DataService } from '#service/data-service.ts';
+import { inSlices } from '#service/time-slices.ts';
 import {
   type BatchOutcome,
   BatchRetryState,

@@ -7,7 +7,7 @@ import { redirected, textOf } from '#http/openapi/schemas.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import { sendStream } from '#http/plugins/responses.ts';
 import { querySchema } from '#http/query-parameters.ts';
-import { checkAccess } from '#http/service/caller.ts';
+import { checkAccess } from '#service/caller.ts';
 import { catchUp, redirectTo, remoteLeaderUrl, waitForLeader } from './replies.ts';
 
 export const backupRoutes: FastifyPluginAsyncTypebox = async (app) => {

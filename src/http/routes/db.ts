@@ -19,9 +19,9 @@ import {
 import { type BodyFault, statementsFromText } from '#http/parse-request.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import { querySchema, readParameters, resultParameters } from '#http/query-parameters.ts';
-import { inSlices } from '#http/time-slices.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
 import type { Sql } from '#protocol/command.ts';
+import { inSlices } from '#service/time-slices.ts';
 import {
   parseBody,
   parseJsonBody,

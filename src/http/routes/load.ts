@@ -7,8 +7,8 @@ import { socketIdleMsMin } from '#http/limits.ts';
 import { empty, idempotencyHeader, redirected, results, textOf } from '#http/openapi/schemas.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import { querySchema } from '#http/query-parameters.ts';
-import type { DataResult } from '#http/service/data-request.ts';
-import { load } from '#http/service/load.ts';
+import type { DataResult } from '#service/data-request.ts';
+import { load } from '#service/load.ts';
 import { redirectTo, remoteLeaderUrl, setServedBy, waitForLeader } from './replies.ts';
 import { idempotencyKeyOf, sendResults } from './statements.ts';
 

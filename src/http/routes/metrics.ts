@@ -7,10 +7,10 @@ import {
   sumSamples,
 } from '#base/telemetry/exposition.ts';
 import { families } from '#base/telemetry/families.ts';
-import type { NodeMetrics, NodeView } from '#http/backend.ts';
-import { leaderSilentMs } from '#http/backend.ts';
 import { textOf } from '#http/openapi/schemas.ts';
 import { expirySamples } from '#security/tls/certificate-expiry.ts';
+import type { NodeMetrics, NodeView } from '#service/backend.ts';
+import { leaderSilentMs } from '#service/backend.ts';
 
 export const metricsRoutes: FastifyPluginAsyncTypebox = async (app) => {
   app.route({

@@ -24,17 +24,17 @@ import { bodyOf } from '#http/plugins/bodies.ts';
 import { HttpError } from '#http/plugins/errors.ts';
 import { fitsResponse, sendStream } from '#http/plugins/responses.ts';
 import type { QueryParameters } from '#http/query-parameters.ts';
+import type { Sql } from '#protocol/command.ts';
+import { renderBits } from '#protocol/outcome.ts';
+import { bufferOf } from '#protocol/protobuf.ts';
 import {
   type DataRequest,
   type DataResult,
   Redirect,
   type SqlRequest,
   transactionBodyOf,
-} from '#http/service/data-request.ts';
-import { inSlices } from '#http/time-slices.ts';
-import type { Sql } from '#protocol/command.ts';
-import { renderBits } from '#protocol/outcome.ts';
-import { bufferOf } from '#protocol/protobuf.ts';
+} from '#service/data-request.ts';
+import { inSlices } from '#service/time-slices.ts';
 import { elapsedSeconds, redirectTo, sendJson, setServedBy, waitForLeader } from './replies.ts';
 
 const emptyRequest: Sql = { texts: [], statements: [] };

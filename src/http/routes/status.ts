@@ -4,7 +4,6 @@ import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import * as Type from 'typebox';
 import { CodedError } from '#base/errors.ts';
 import { formatGoDuration } from '#base/text/duration.ts';
-import { leaderSilentMs } from '#http/backend.ts';
 import { leaderContactElectionsMax, leaderContactTimeoutMsMin } from '#http/limits.ts';
 import { textOf } from '#http/openapi/schemas.ts';
 import { principalOf } from '#http/plugins/auth.ts';
@@ -12,6 +11,7 @@ import type { Services } from '#http/plugins/context.ts';
 import { querySchema } from '#http/query-parameters.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
 import { expiryStatus, readyLines } from '#security/tls/certificate-expiry.ts';
+import { leaderSilentMs } from '#service/backend.ts';
 import { catchUp, sendJson, toJson } from './replies.ts';
 
 export const statusRoutes: FastifyPluginAsyncTypebox = async (app) => {

@@ -8,7 +8,6 @@ import { count } from '#base/json/shapes.ts';
 import { samplesSchema } from '#base/telemetry/sample-schema.ts';
 import { statisticsSchema } from '#base/telemetry/statement-schemas.ts';
 import { tokenUsesSchema } from '#cluster/peers/token-uses-message.ts';
-import { runningQuerySchema } from '#http/service/query-schema.ts';
 import { resultSchema } from '#protocol/authorization-schema.ts';
 import {
   caller,
@@ -20,6 +19,7 @@ import {
 import { auditEventSchema } from '#security/audit/event-schema.ts';
 import { usersReplySchema } from '#security/auth/reload-schema.ts';
 import { expiriesSchema } from '#server/expiry-alarms.ts';
+import { runningQuerySchema } from '#service/query-schema.ts';
 import type { ApiService } from './api-service.ts';
 import type { HostService } from './host-service.ts';
 import type { NodeService } from './node-service.ts';

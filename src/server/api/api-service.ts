@@ -7,14 +7,14 @@ import type { TokenUses } from '#cluster/peers/token-uses-message.ts';
 import type { ReaderPool } from '#db/workers/reader/reader-pool.ts';
 import type { TemporaryFiles } from '#db/workers/reader/temporary-charges.ts';
 import type { ApiServer } from '#http/api-server.ts';
-import { authorizeDeadlineMs } from '#http/limits.ts';
-import { accepted } from '#http/service/data-request.ts';
 import type { AuthorizeRequest } from '#protocol/authorization.ts';
 import type { DeniedRecord } from '#protocol/member.ts';
 import type { UsersReply } from '#security/auth/auth-file-watcher.ts';
 import type { CertificateExpiry } from '#security/tls/certificate-expiry.ts';
 import { DeniedClients } from '#security/tls/deny-list.ts';
 import type { Expiries } from '#server/expiry-alarms.ts';
+import { accepted } from '#service/data-request.ts';
+import { authorizeDeadlineMs } from '#service/limits.ts';
 import type { ApiServerStart, ViewPush } from './node-rpc.ts';
 
 export interface RunningApiServer {

@@ -9,8 +9,6 @@ import { withTimeout } from '#base/io/timers.ts';
 import type { Channel, Notifier, Remote } from '#base/ipc/channel.ts';
 import { payloadBytesMax } from '#base/limits.ts';
 import type { ReaderPool } from '#db/workers/reader/reader-pool.ts';
-import type { Backend, ForwardedReply, NodeView } from '#http/backend.ts';
-import { inSlices } from '#http/time-slices.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import {
   decodeForwardReply,
@@ -21,6 +19,8 @@ import {
 } from '#protocol/forward.ts';
 import { refused, withDoubt } from '#protocol/write-request.ts';
 import { ReadGate } from '#replication/read-gate.ts';
+import type { Backend, ForwardedReply, NodeView } from '#service/backend.ts';
+import { inSlices } from '#service/time-slices.ts';
 import type { ApiServerStart, ViewPush } from './node-rpc.ts';
 import type { NodeService } from './node-service.ts';
 import type { PermitKind } from './permits.ts';

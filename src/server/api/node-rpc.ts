@@ -2,7 +2,7 @@
 // node-service.ts and api-service.ts.
 
 import type { NodeConfig } from '#config/config.ts';
-import type { LeaderView, NodeView } from '#http/backend.ts';
+import type { LeaderView, NodeView } from '#service/backend.ts';
 
 /** The settings of an API server. It asks for its certificates: see host-service.ts. */
 export interface ApiServerStart {

@@ -6,7 +6,6 @@ import { createOutputBudget } from '#base/ipc/child-output.ts';
 import type { LogSink } from '#base/telemetry/log-sink.ts';
 import { historyOf } from '#cluster/cdc/history.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
-import type { BackendProposal, ReapReply, SnapshotReply } from '#http/backend.ts';
 import type { BackendRefusal, DoneReply, ReadIndexReply, ReportReply } from '#protocol/backend.ts';
 import { isProposable } from '#protocol/entry-data.ts';
 import type { Holder } from '#protocol/forward.ts';
@@ -21,6 +20,7 @@ import type { NodeUsers } from '#server/node-users.ts';
 import type { RaftNode } from '#server/raft-node.ts';
 import { killAnywhere, killHere, runningQueries } from '#server/running-queries.ts';
 import { collectStatus } from '#server/status.ts';
+import type { BackendProposal, ReapReply, SnapshotReply } from '#service/backend.ts';
 import type { ApiServers } from './api-servers.ts';
 import type { PermitKind, Permits } from './permits.ts';
 

@@ -15,12 +15,12 @@ import { formatTime } from '#base/io/time-text.ts';
 import { pollUntil, withTimeout } from '#base/io/timers.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { PurgeResult, PurgeStep } from '#cluster/peers/purge-messages.ts';
-import { vacuumDeadlineMs } from '#http/limits.ts';
-import { accepted } from '#http/service/data-request.ts';
 import type { WriteReply } from '#protocol/write-request.ts';
 import type { LogIndex } from '#raft/types.ts';
 import type { AuditedRunner } from '#server/admin/admin-socket.ts';
 import type { RaftNode } from '#server/raft-node.ts';
+import { accepted } from '#service/data-request.ts';
+import { vacuumDeadlineMs } from '#service/limits.ts';
 import { eraseFiles } from './erase-files.ts';
 import { rewriteDatabase } from './rewrite-database.ts';
 

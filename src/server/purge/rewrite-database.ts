@@ -9,8 +9,6 @@ import { pollUntil } from '#base/io/timers.ts';
 import type { PurgeResult } from '#cluster/peers/purge-messages.ts';
 import { quoteName, quoteString } from '#db/sql/names.ts';
 import type { Remnants } from '#db/writer/writer.ts';
-import { vacuumDeadlineMs } from '#http/limits.ts';
-import { accepted } from '#http/service/data-request.ts';
 import { type Idempotency, purgeKeyPrefix } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { encodeLoadStep } from '#protocol/load-step.ts';
@@ -18,6 +16,8 @@ import { encodeMaintenance, encodePurge } from '#protocol/maintenance-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { errorMessageOf } from '#server/maintenance.ts';
 import type { RaftNode } from '#server/raft-node.ts';
+import { accepted } from '#service/data-request.ts';
+import { vacuumDeadlineMs } from '#service/limits.ts';
 
 const ownRequest = { user: '', requestId: '' };
 /** Well within what the queue of writes admits for one user. */

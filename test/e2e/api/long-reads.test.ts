@@ -15,7 +15,7 @@ import { newUser, runningAt, setUsers, type TestUser } from '#test/e2e/support/t
 import { Cluster, steadyElectionMs } from '#test/harness/cluster.ts';
 import { eventually, timeoutMs } from '#test/harness/wait.ts';
 import { execute } from '#test/http/hrana/client.ts';
-import { rowsSql } from '#test/http/service/server-pair.ts';
+import { rowsSql } from '#test/service/server-pair.ts';
 
 const mib = 1024 * 1024;
 const resultMib = Number(process.env['STOCKADE_RESULT_MIB'] ?? 128);

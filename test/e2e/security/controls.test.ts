@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { bodyBytesMax } from '#base/limits.ts';
-import { proposeDeadlineMs } from '#http/limits.ts';
+import { proposeDeadlineMs } from '#service/limits.ts';
 import { extensionAt, needsCompiler } from '#test/db/extensions/support.ts';
 import {
   endless,

@@ -4,8 +4,8 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
 import { headersTimeoutMs } from '#base/limits.ts';
-import { noCharge } from '#http/memory-account.ts';
 import { watchUnsent } from '#http/plugins/responses.ts';
+import { noCharge } from '#service/memory-account.ts';
 import {
   basic,
   jsonOf,

@@ -5,8 +5,8 @@ import { test } from 'node:test';
 import { atOnce } from '#base/sliced.ts';
 import { type BatchOutcome, BatchRetryState, batchOutcomeFrom } from '#http/queue/batch-outcome.ts';
 import type { QueueFault } from '#http/queue/queued-write.ts';
-import { resultOf } from '#http/service/data-request.ts';
 import { repeatedRollbackError } from '#protocol/outcome.ts';
+import { resultOf } from '#service/data-request.ts';
 
 const failed = (code: QueueFault['code'], applied: QueueFault['applied'] = 'no'): BatchOutcome => ({
   kind: 'failed',

@@ -8,7 +8,7 @@ import { connect } from 'node:tls';
 import { gunzipSync } from 'node:zlib';
 import Database from 'better-sqlite3';
 import { CodedError } from '#base/errors.ts';
-import type { ByteSource } from '#http/backend.ts';
+import type { ByteSource } from '#service/backend.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { eventually } from '#test/harness/wait.ts';
 import {

@@ -1,9 +1,9 @@
 // Listing and killing running requests, and the redaction of their SQL.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import type { Backend } from '#http/backend.ts';
-import { redactSql, type SlowRequest } from '#http/service/running-requests.ts';
 import type { JobSignal } from '#protocol/backend.ts';
+import type { Backend } from '#service/backend.ts';
+import { redactSql, type SlowRequest } from '#service/running-requests.ts';
 import { jsonOf, openTestApiServer, type TestApiServer } from '#test/http/test-api-server.ts';
 
 const user = 'admin';

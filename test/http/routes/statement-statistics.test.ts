@@ -11,8 +11,8 @@ import {
   userStatisticsBytesMax,
 } from '#base/telemetry/statement-statistics.ts';
 import { explainOf, scannedTables } from '#console/sql/plan.ts';
-import { StatementRecorder } from '#http/service/statement-recorder.ts';
 import { CostMeter } from '#protocol/statement-cost.ts';
+import { StatementRecorder } from '#service/statement-recorder.ts';
 import { jsonOf, openTestApiServer, type TestApiServer } from '#test/http/test-api-server.ts';
 
 const post = async ({ send }: TestApiServer, path: string, body: unknown, user = 'admin') => {

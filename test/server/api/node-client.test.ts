@@ -7,15 +7,15 @@ import { CodedError } from '#base/errors.ts';
 import { Channel } from '#base/ipc/channel.ts';
 import { createLogger } from '#base/telemetry/logger.ts';
 import { ReaderPool } from '#db/workers/reader/reader-pool.ts';
-import type { ForwardedReply } from '#http/backend.ts';
-import { leaderSilentMs } from '#http/backend.ts';
-import { defaultOptions } from '#http/service/data-request.ts';
-import { forward } from '#http/service/forwarding.ts';
-import { RunningRequest } from '#http/service/running-requests.ts';
 import type { ForwardKind } from '#protocol/forward.ts';
 import { ApiServerBackend } from '#server/api/node-client.ts';
+import type { ForwardedReply } from '#service/backend.ts';
+import { leaderSilentMs } from '#service/backend.ts';
+import { defaultOptions } from '#service/data-request.ts';
+import { forward } from '#service/forwarding.ts';
+import { RunningRequest } from '#service/running-requests.ts';
 import { configWith } from '#test/config/support.ts';
-import { testCaller } from '#test/http/service/support.ts';
+import { testCaller } from '#test/service/support.ts';
 
 const push = {
   atMs: 50,

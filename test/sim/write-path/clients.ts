@@ -3,7 +3,6 @@
 // The log is the witness of linearizability: every result, errors and repeats included, must be
 // that of an entry committed between the request and its response.
 
-import { proposeDeadlineMs } from '#http/limits.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import {
   type Respond,
@@ -12,6 +11,7 @@ import {
   type WriteRequest,
 } from '#protocol/write-request.ts';
 import type { Entry } from '#raft/types.ts';
+import { proposeDeadlineMs } from '#service/limits.ts';
 import { leadersOf } from '#test/sim/disk-faults.ts';
 import { noFaults, timeScale } from '#test/sim/fault-profile.ts';
 import type { Workload } from '#test/sim/sim-clients.ts';

@@ -6,7 +6,7 @@ import { ReaderPool } from '#db/workers/reader/reader-pool.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { executeJson, statementTableOf, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { endless } from '#test/e2e/support/token-users.ts';
-import { rowsSql } from '#test/http/service/server-pair.ts';
+import { rowsSql } from '#test/service/server-pair.ts';
 
 const timeoutMs = 600_000;
 const counting = 'SELECT count(*) FROM t';

@@ -3,19 +3,19 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { LRUCache } from 'lru-cache';
-import type { NodeView } from '#http/backend.ts';
-import {
-  authorizationCacheCharactersMax,
-  authorizationCacheEntriesMax,
-  authorizationCacheRequestTextsMax,
-  authorizationCacheTextCharactersMax,
-} from '#http/limits.ts';
 import type {
   AuthorizationOptions,
   AuthorizationResult,
   AuthorizeReply,
 } from '#protocol/authorization.ts';
 import type { Principal } from '#security/auth/principal.ts';
+import type { NodeView } from './backend.ts';
+import {
+  authorizationCacheCharactersMax,
+  authorizationCacheEntriesMax,
+  authorizationCacheRequestTextsMax,
+  authorizationCacheTextCharactersMax,
+} from './limits.ts';
 
 type Results = LRUCache<string, AuthorizationResult>;
 

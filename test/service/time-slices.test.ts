@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { mapSliced, type Sliced } from '#base/sliced.ts';
-import { inSlices, sliceMs } from '#http/time-slices.ts';
+import { inSlices, sliceMs } from '#service/time-slices.ts';
 
 test('small work is done at once', () => {
   assert.deepEqual(inSlices('ada', mapSliced([1, 2], String)), ['1', '2']);

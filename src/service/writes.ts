@@ -6,9 +6,6 @@ import { andThen } from '#base/io/awaitable.ts';
 import { releaseMemory } from '#base/io/garbage-collector.ts';
 import { loadRequestStatementsMax } from '#base/limits.ts';
 import type { Sliced } from '#base/sliced.ts';
-import type { Backend } from '#http/backend.ts';
-import { loadStepDeadlineMs, proposeDeadlineMs, vacuumDeadlineMs } from '#http/limits.ts';
-import { inSlices } from '#http/time-slices.ts';
 import type { Idempotency, WriteOrigin } from '#protocol/command.ts';
 import { encodeCommandSliced } from '#protocol/command-codec.ts';
 import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
@@ -19,6 +16,7 @@ import type { WriteReply } from '#protocol/write-request.ts';
 import type { WriteTimeouts } from '#replication/write-path.ts';
 import { credentialIdOf, type Principal } from '#security/auth/principal.ts';
 import type { AuthorizedSql } from './authorize.ts';
+import type { Backend } from './backend.ts';
 import type { Caller } from './caller.ts';
 import {
   accepted,
@@ -27,8 +25,10 @@ import {
   SchemaChanged,
   type SqlRequest,
 } from './data-request.ts';
+import { loadStepDeadlineMs, proposeDeadlineMs, vacuumDeadlineMs } from './limits.ts';
 import type { RunningRequest, RunningSql } from './running-requests.ts';
 import type { StatementRecorder } from './statement-recorder.ts';
+import { inSlices } from './time-slices.ts';
 
 const hashedBytesPerStep = 256 * 1024;
 

@@ -2,9 +2,9 @@
 // step, so that work ends with the credential, the address rule or the permission that allowed it.
 
 import { CodedError } from '#base/errors.ts';
-import type { Charge } from '#http/memory-account.ts';
 import type { Issuance } from '#protocol/forward.ts';
 import type { Permission, Principal } from '#security/auth/principal.ts';
+import type { Charge } from './memory-account.ts';
 
 /** The client's connection. A socket satisfies this interface. */
 export interface ClientConnection {

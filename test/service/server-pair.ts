@@ -6,7 +6,7 @@ import {
   openTestApiServer,
   type TestApiServer,
   type TestApiServerOptions,
-} from '../test-api-server.ts';
+} from '#test/http/test-api-server.ts';
 
 export const openServerPair = async (context: TestContext, options: TestApiServerOptions = {}) => {
   const leader = await openTestApiServer(context, options);

@@ -3,18 +3,18 @@
 
 import { CodedError } from '#base/errors.ts';
 import type { Sample } from '#base/telemetry/exposition.ts';
-import type { Backend, ByteSource } from '#http/backend.ts';
+import { type ChangesPage, isGapInAllTables, type ReadEntry } from '#protocol/changes.ts';
+import type { Principal } from '#security/auth/principal.ts';
+import type { Backend, ByteSource } from './backend.ts';
+import type { Caller } from './caller.ts';
+import { accepted, defaultOptions } from './data-request.ts';
 import {
   changeStreamsMax,
   changeStreamsPerUserMax,
   changesBytesPerPoll,
   changesKeepAliveMs,
   changesPollMs,
-} from '#http/limits.ts';
-import { type ChangesPage, isGapInAllTables, type ReadEntry } from '#protocol/changes.ts';
-import type { Principal } from '#security/auth/principal.ts';
-import type { Caller } from './caller.ts';
-import { accepted, defaultOptions } from './data-request.ts';
+} from './limits.ts';
 
 export interface ChangeStreamRequest {
   readonly caller: Caller;

@@ -5,7 +5,6 @@ import type { ClusterOverview } from '#base/json/cluster-overview.ts';
 import type { Message } from '#base/json/message-shape.ts';
 import type { Sample } from '#base/telemetry/exposition.ts';
 import type { StatementTotals } from '#base/telemetry/statement-statistics.ts';
-import type { runningQuerySchema } from '#http/service/query-schema.ts';
 import type { AuthorizeReply, AuthorizeRequest, SeenSchema } from '#protocol/authorization.ts';
 import type {
   BackendRefusal,
@@ -27,6 +26,7 @@ import type { SubmittedWrite } from '#replication/write-path.ts';
 import type { AuditEvent } from '#security/audit/audit-event.ts';
 import type { UserEntry } from '#security/auth/auth-file-schema.ts';
 import type { UsersReply } from '#security/auth/auth-file-watcher.ts';
+import type { runningQuerySchema } from './query-schema.ts';
 
 /** The API server's interface to its node. An expected failure is a `BackendRefusal`. */
 export interface Backend {

@@ -6,13 +6,11 @@ import { Slab } from '#base/io/slab.ts';
 import { payloadBytesMax, resultIdleMs } from '#base/limits.ts';
 import { Histogram } from '#base/telemetry/histogram.ts';
 import { tokensOf } from '#db/sql/tokenizer.ts';
-import type { Backend, RunningQuery } from '#http/backend.ts';
-import { accessCheckMs, listedRequestsMax } from '#http/limits.ts';
-import { noMemoryError } from '#http/memory-account.ts';
 import type { DoubleQuotedStrings } from '#protocol/authorization.ts';
 import type { JobSignal } from '#protocol/backend.ts';
 import { type Holder, holderOf } from '#protocol/forward.ts';
 import { Principal } from '#security/auth/principal.ts';
+import type { Backend, RunningQuery } from './backend.ts';
 import { type Caller, requireAccess } from './caller.ts';
 import {
   continuedId,
@@ -22,6 +20,8 @@ import {
   type RestOfResult,
   type SqlRequest,
 } from './data-request.ts';
+import { accessCheckMs, listedRequestsMax } from './limits.ts';
+import { noMemoryError } from './memory-account.ts';
 import { withRqliteHabits } from './rqlite-habits.ts';
 
 /** The result of an attempt to kill a request. */

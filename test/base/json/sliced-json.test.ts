@@ -1,9 +1,9 @@
 // JSON that is parsed in pieces must mean what it means to JSON.parse.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { JsonLimitError, jsonPieceLength, parseJsonSliced } from '#base/json/sliced-json.ts';
 import { atOnce } from '#base/sliced.ts';
 import { statementsFromJson } from '#http/parse-request.ts';
-import { JsonLimitError, jsonPieceLength, parseJsonSliced } from '#http/sliced-json.ts';
 import { fc } from '#test/support/seeded-fast-check.ts';
 
 const parse = (text: string): unknown => atOnce(parseJsonSliced(text));

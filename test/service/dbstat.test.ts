@@ -1,7 +1,7 @@
 // `dbstat` shows the pages of the tables that a user may read, and of no others.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { openTestApiServer, testUsers } from '../test-api-server.ts';
+import { openTestApiServer, testUsers } from '#test/http/test-api-server.ts';
 
 const open = async (context: TestContext) => {
   const [admin] = testUsers;

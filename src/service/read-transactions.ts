@@ -3,8 +3,8 @@
 import { LRUCache } from 'lru-cache';
 import { CodedError } from '#base/errors.ts';
 import { cryptoRandom } from '#base/io/random.ts';
-import type { Backend, ReadSnapshot } from '#http/backend.ts';
 import { newRoutedId } from '#protocol/forward.ts';
+import type { Backend, ReadSnapshot } from './backend.ts';
 import { continuedId, type Ended, type Opened } from './data-request.ts';
 import type { RunningRequest } from './running-requests.ts';
 

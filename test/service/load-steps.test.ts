@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CodedError } from '#base/errors.ts';
-import { resultOf } from '#http/service/data-request.ts';
-import { LoadReplication } from '#http/service/load.ts';
 import { commandKindOf } from '#protocol/command-kind.ts';
 import { refusedFileResult } from '#protocol/load-errors.ts';
 import { decodeLoadStep } from '#protocol/load-step.ts';
+import { resultOf } from '#service/data-request.ts';
+import { LoadReplication } from '#service/load.ts';
 import { openTestApiServer } from '#test/http/test-api-server.ts';
 
 test('a refused last step does not block the next load', async (t) => {

@@ -3,21 +3,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { atOnce } from '#base/sliced.ts';
+import { decodeForwardRequest, encodeForwardRequest, isReadOnly } from '#protocol/forward.ts';
+import { encodeLoadStep, loadIdBytes } from '#protocol/load-step.ts';
 import {
   type DataReply,
   type DataRequest,
   defaultOptions,
   resultOf,
-} from '#http/service/data-request.ts';
-import {
-  flattenReply,
-  messageOf,
-  requestOf,
-  unflattenReply,
-} from '#http/service/forwarded-request.ts';
-import { RunningRequest } from '#http/service/running-requests.ts';
-import { decodeForwardRequest, encodeForwardRequest, isReadOnly } from '#protocol/forward.ts';
-import { encodeLoadStep, loadIdBytes } from '#protocol/load-step.ts';
+} from '#service/data-request.ts';
+import { flattenReply, messageOf, requestOf, unflattenReply } from '#service/forwarded-request.ts';
+import { RunningRequest } from '#service/running-requests.ts';
 import { testCaller } from './support.ts';
 
 test("a stream's state and a load's step travel as the parameters of an empty statement", () => {

@@ -4,7 +4,7 @@
 // waited in vain. So further waiting writes are refused before the account is full.
 
 import { CodedError } from '#base/errors.ts';
-import { guaranteedBytes } from '#http/memory-account.ts';
+import { guaranteedBytes } from './memory-account.ts';
 import type { RunningRequest } from './running-requests.ts';
 
 /**

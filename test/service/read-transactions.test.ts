@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { eventually } from '#test/harness/wait.ts';
-import { batch, codesOf, execute, HranaClient } from '../hrana/client.ts';
-import { type TestApiServer, testUsers } from '../test-api-server.ts';
+import { batch, codesOf, execute, HranaClient } from '#test/http/hrana/client.ts';
+import { type TestApiServer, testUsers } from '#test/http/test-api-server.ts';
 import { openServerPair, rowsSql, write } from './server-pair.ts';
 
 const names = 'SELECT group_concat(name) FROM node';

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Authorizer } from '#db/authorizer/authorizer.ts';
-import type { Caller } from '#http/service/caller.ts';
-import { ReadAudit } from '#http/service/read-audit.ts';
 import type { AuditEvent } from '#security/audit/audit-event.ts';
 import { createChildRecorder } from '#security/audit/audit-log.ts';
+import type { Caller } from '#service/caller.ts';
+import { ReadAudit } from '#service/read-audit.ts';
 
 const authorizer = new Authorizer(
   ['salary', 'harmless_notes'].map((name) => ({

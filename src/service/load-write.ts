@@ -3,11 +3,9 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError, type ErrorCode } from '#base/errors.ts';
+import { splitJsonElements } from '#base/json/sliced-json.ts';
 import { commandStatementsMax } from '#base/limits.ts';
 import type { Sliced } from '#base/sliced.ts';
-import { loadRetryMs, loadRetryMsMax, loadStepDeadlineMs } from '#http/limits.ts';
-import { splitJsonElements } from '#http/sliced-json.ts';
-import { inSlices } from '#http/time-slices.ts';
 import type { WritePlan } from '#protocol/backend.ts';
 import type { Sql, Statement } from '#protocol/command.ts';
 import { failedWriteError, transientLoadErrors } from '#protocol/load-errors.ts';
@@ -16,6 +14,8 @@ import { decodeStatements } from '#protocol/statement-codec.ts';
 import type { Caller } from './caller.ts';
 import { type DataResult, defaultOptions, type SqlRequest, TextTable } from './data-request.ts';
 import type { DataService } from './data-service.ts';
+import { loadRetryMs, loadRetryMsMax, loadStepDeadlineMs } from './limits.ts';
+import { inSlices } from './time-slices.ts';
 
 interface WriteServices {
   readonly data: Pick<DataService, 'run'>;

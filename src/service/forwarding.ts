@@ -6,13 +6,13 @@
 
 import { CodedError, isErrorCode } from '#base/errors.ts';
 import { itemsOfText, Pace, type Sliced } from '#base/sliced.ts';
-import type { Backend } from '#http/backend.ts';
-import { splitSql } from '#http/hrana/sql-text.ts';
-import { inSlices } from '#http/time-slices.ts';
 import { type ForwardRequest, holderOf, type Level } from '#protocol/forward.ts';
+import type { Backend } from './backend.ts';
 import { accepted, type DataReply, type DataResult, Redirect } from './data-request.ts';
 import { messageOf, unflattenReply } from './forwarded-request.ts';
 import type { RunningRequest } from './running-requests.ts';
+import { splitSql } from './sql-text.ts';
+import { inSlices } from './time-slices.ts';
 
 /** Judges by the words alone, because this node's schema may be behind the leader's. */
 function* onlyReads(texts: readonly string[]): Sliced<boolean> {

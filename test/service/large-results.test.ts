@@ -5,10 +5,16 @@ import { resultIdleMs } from '#base/limits.ts';
 import { refused } from '#protocol/write-request.ts';
 import { newUser } from '#test/e2e/support/token-users.ts';
 import { eventually } from '#test/harness/wait.ts';
-import { batch, codesOf, execute, HranaClient, type StreamResult } from '../hrana/client.ts';
-import { openStream, SocketClient } from '../hrana/socket-client.ts';
-import { credentialsOf, openTls } from '../raw-client.ts';
-import { type TestApiServer, testUsers } from '../test-api-server.ts';
+import {
+  batch,
+  codesOf,
+  execute,
+  HranaClient,
+  type StreamResult,
+} from '#test/http/hrana/client.ts';
+import { openStream, SocketClient } from '#test/http/hrana/socket-client.ts';
+import { credentialsOf, openTls } from '#test/http/raw-client.ts';
+import { type TestApiServer, testUsers } from '#test/http/test-api-server.ts';
 import { openServerPair, rowsSql } from './server-pair.ts';
 
 /** Four chunks. */

@@ -12,13 +12,6 @@ import { itemsOfText, Pace, type Sliced } from '#base/sliced.ts';
 import { findUnsetCounter, mayCallCounters } from '#db/sql/counter-calls.ts';
 import { usesDbstat, withReadableTables } from '#db/sql/dbstat.ts';
 import { parameterize } from '#db/sql/parameterize.ts';
-import type { Backend, ReadSnapshot } from '#http/backend.ts';
-import {
-  authorizeDeadlineMs,
-  authorizeWriteDeadlineMs,
-  parameterizedCharactersMax,
-} from '#http/limits.ts';
-import { inSlices } from '#http/time-slices.ts';
 import type {
   AuthorizationOptions,
   AuthorizationResult,
@@ -28,10 +21,17 @@ import type {
 import type { Sql, Statement } from '#protocol/command.ts';
 import type { Principal } from '#security/auth/principal.ts';
 import { AuthorizationCache, dependsOnOrder, type UserResults } from './authorization-cache.ts';
+import type { Backend, ReadSnapshot } from './backend.ts';
 import { denied, requirePermission } from './caller.ts';
 import { accepted, type SqlRequest, TextTable } from './data-request.ts';
+import {
+  authorizeDeadlineMs,
+  authorizeWriteDeadlineMs,
+  parameterizedCharactersMax,
+} from './limits.ts';
 import type { ReadAudit } from './read-audit.ts';
 import type { RunningRequest, RunningSql } from './running-requests.ts';
+import { inSlices } from './time-slices.ts';
 
 /** With `snapshot`, the statements are authorized for the schema that it has. */
 export type AuthorizeOptions = AuthorizationOptions & { readonly snapshot?: string };

@@ -6,8 +6,6 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError } from '#base/errors.ts';
 import { accountBytesMax, loadBytesPerMsMin, requestTimeoutMs } from '#base/limits.ts';
-import type { Backend } from '#http/backend.ts';
-import { accessCheckMs, loadRetryMs, loadRetryMsMax, loadStepDeadlineMs } from '#http/limits.ts';
 import type { LoadableFile, LoadJob, PlanOptions } from '#protocol/backend.ts';
 import { refusedFileResult, transientLoadErrors } from '#protocol/load-errors.ts';
 import {
@@ -17,9 +15,11 @@ import {
   loadIdBytes,
 } from '#protocol/load-step.ts';
 import { renderBits } from '#protocol/outcome.ts';
+import type { Backend } from './backend.ts';
 import { type Caller, checkAccess } from './caller.ts';
 import { type DataResult, defaultOptions } from './data-request.ts';
 import type { DataService } from './data-service.ts';
+import { accessCheckMs, loadRetryMs, loadRetryMsMax, loadStepDeadlineMs } from './limits.ts';
 import { runWrite, WriteRefused } from './load-write.ts';
 
 export interface LoadOptions extends Omit<PlanOptions, 'valuesMax'> {

@@ -1,10 +1,10 @@
 // Callers and requests for tests that use the parts of the data service directly.
 import assert from 'node:assert/strict';
-import type { Caller } from '#http/service/caller.ts';
-import { defaultOptions, type SqlRequest } from '#http/service/data-request.ts';
-import { hasSql, RunningRequest, type RunningSql } from '#http/service/running-requests.ts';
 import { Principal } from '#security/auth/principal.ts';
 import type { TableRules } from '#security/auth/table-rules.ts';
+import type { Caller } from '#service/caller.ts';
+import { defaultOptions, type SqlRequest } from '#service/data-request.ts';
+import { hasSql, RunningRequest, type RunningSql } from '#service/running-requests.ts';
 
 /** A user with all permissions. */
 export const testCaller = (tables?: TableRules): Caller => {

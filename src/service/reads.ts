@@ -4,15 +4,10 @@
 import { CodedError } from '#base/errors.ts';
 import { invariant } from '#base/invariant.ts';
 import { type Awaitable, andThen } from '#base/io/awaitable.ts';
-import {
-  type Backend,
-  type BackendRows,
-  leaderSilentMs,
-  type ReadSnapshot,
-} from '#http/backend.ts';
 import type { Level } from '#protocol/forward.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import type { AuthorizedSql } from './authorize.ts';
+import { type Backend, type BackendRows, leaderSilentMs, type ReadSnapshot } from './backend.ts';
 import {
   accepted,
   type DataResult,

@@ -4,9 +4,6 @@
 import { CodedError } from '#base/errors.ts';
 import { InvariantError, invariant } from '#base/invariant.ts';
 import { type Awaitable, andThen, orElse } from '#base/io/awaitable.ts';
-import type { Backend } from '#http/backend.ts';
-import { proposeDeadlineMs } from '#http/limits.ts';
-import { noMemoryError } from '#http/memory-account.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { stepInProgress } from '#protocol/write-request.ts';
 import type {
@@ -16,6 +13,7 @@ import type {
 } from '#replication/transactions/transactions.ts';
 import { credentialIdOf } from '#security/auth/principal.ts';
 import type { AuthorizedSql, AuthorizeOptions, RequestAuthorizer } from './authorize.ts';
+import type { Backend } from './backend.ts';
 import { isUnauthorizedSql } from './caller.ts';
 import {
   accepted,
@@ -28,6 +26,8 @@ import {
   SchemaChanged,
   type SqlRequest,
 } from './data-request.ts';
+import { proposeDeadlineMs } from './limits.ts';
+import { noMemoryError } from './memory-account.ts';
 import { hasSql, type RunningRequest, type RunningSql } from './running-requests.ts';
 import type { StatementRecorder } from './statement-recorder.ts';
 import { commandOf, timeoutsOf } from './writes.ts';

@@ -14,20 +14,12 @@ import { CodedError, type ErrorCode, internalErrorMessage } from '#base/errors.t
 import { InvariantError } from '#base/invariant.ts';
 import { type Awaitable, andThen, orElse } from '#base/io/awaitable.ts';
 import { transactionTotalMs } from '#base/limits.ts';
-import type { Backend } from '#http/backend.ts';
-import {
-  leaderPollMs,
-  leaderRetryMs,
-  leaderWaitMs,
-  lockedRetryMs,
-  schemaAttemptsMin,
-  schemaRetryMs,
-} from '#http/limits.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
 import type { Sql } from '#protocol/command.ts';
 import type { Holder, Level } from '#protocol/forward.ts';
 import { IdleStreams } from '#replication/transactions/idle-streams.ts';
 import type { AuthorizedSql, RequestAuthorizer } from './authorize.ts';
+import type { Backend } from './backend.ts';
 import { type Caller, isDenial } from './caller.ts';
 import {
   type DataReply,
@@ -40,6 +32,14 @@ import {
   SchemaChanged,
 } from './data-request.ts';
 import { forward } from './forwarding.ts';
+import {
+  leaderPollMs,
+  leaderRetryMs,
+  leaderWaitMs,
+  lockedRetryMs,
+  schemaAttemptsMin,
+  schemaRetryMs,
+} from './limits.ts';
 import { ReadTransactions, type TransactionLimits } from './read-transactions.ts';
 import {
   awaitInherited,

@@ -6,6 +6,7 @@
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { root } from '../launcher/find-node.mjs';
+import { installPython, python, sources } from './python-environment.mjs';
 
 /** @param {string} name */
 const bin = (name) => join(root, 'node_modules', '.bin', name);
@@ -29,14 +30,24 @@ const steps = [
   },
   { name: 'lint with types', command: bin('oxlint'), options: ['--type-aware', '--deny-warnings'] },
   { name: 'dead code', command: bin('knip'), options: ['--no-progress'] },
+  { name: 'format of Python', command: python, options: ['-m', 'ruff', 'format', '--check'] },
+  { name: 'lint of Python', command: python, options: ['-m', 'ruff', 'check'] },
+  { name: 'types of the Python client', command: python, options: ['-m', 'mypy'], cwd: sources },
   { name: 'tests', command: process.execPath, options: [join(root, 'tools/test-runner/main.mjs')] },
 ];
 
+await installPython().catch((error) => {
+  process.stderr.write(
+    `${error.message}\ncheck: installing ruff and mypy failed. It needs Python 3.10 or newer, with venv\n`,
+  );
+  process.exit(1);
+});
+
 const fast = process.argv.includes('--fast');
-for (const { name, command, options } of steps) {
+for (const { name, command, options, cwd = root } of steps) {
   if (fast && name === 'tests') continue;
   process.stderr.write(`check: ${name}\n`);
-  const result = spawnSync(command, options, { cwd: root, stdio: 'inherit' });
+  const result = spawnSync(command, options, { cwd, stdio: 'inherit' });
   if (result.status !== 0) {
     process.stderr.write(`check: ${name} failed\n`);
     process.exit(1);

@@ -1,4 +1,5 @@
 """Checks Alembic with sqlalchemy-libsql against a node. Arguments: HOST:PORT TOKEN."""
+
 import os
 import sys
 from pathlib import Path
@@ -11,7 +12,9 @@ from sqlalchemy.orm import Session, declarative_base
 
 
 def engine_for(token):
-    return sa.create_engine(f"sqlite+libsql://{sys.argv[1]}?secure=true", connect_args={"auth_token": token})
+    return sa.create_engine(
+        f"sqlite+libsql://{sys.argv[1]}?secure=true", connect_args={"auth_token": token}
+    )
 
 
 engine = engine_for(sys.argv[2])
@@ -26,8 +29,10 @@ with context.config.attributes["engine"].connect() as connection:
 """
 
 CREATE = """
-    op.create_table("author", sa.Column("id", sa.Integer, primary_key=True), sa.Column("name", sa.Text))
-    op.create_table("book", sa.Column("author", sa.Integer, sa.ForeignKey("author.id", ondelete="CASCADE")))
+    key = sa.Column("id", sa.Integer, primary_key=True)
+    op.create_table("author", key, sa.Column("name", sa.Text))
+    reference = sa.ForeignKey("author.id", ondelete="CASCADE")
+    op.create_table("book", sa.Column("author", sa.Integer, reference))
     op.execute("INSERT INTO author VALUES (1, 'Ada')")
     op.execute("INSERT INTO book VALUES (1), (1)")
 """
@@ -80,7 +85,9 @@ with TemporaryDirectory() as name:
 
 # Users with a list of tables. Reflection needs --schema, and nothing else does.
 class Author(declarative_base()):
-    __table__ = sa.Table("author", sa.MetaData(), autoload_with=engine_for(os.environ["INSPECTOR_TOKEN"]))
+    __table__ = sa.Table(
+        "author", sa.MetaData(), autoload_with=engine_for(os.environ["INSPECTOR_TOKEN"])
+    )
 
 
 clerk = engine_for(os.environ["CLERK_TOKEN"])

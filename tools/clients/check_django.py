@@ -1,4 +1,5 @@
 """Checks Django with django-libsql-backend against a node. Arguments: URL TOKEN."""
+
 import os
 import sys
 
@@ -10,7 +11,11 @@ settings.configure(
     DATABASES={
         "default": {"ENGINE": "django_libsql", "NAME": sys.argv[1], "AUTH_TOKEN": sys.argv[2]}
     },
-    INSTALLED_APPS=["django.contrib.contenttypes", "django.contrib.auth", "django.contrib.sessions"],
+    INSTALLED_APPS=[
+        "django.contrib.contenttypes",
+        "django.contrib.auth",
+        "django.contrib.sessions",
+    ],
     SECRET_KEY="only for this check",
 )
 django.setup()

@@ -1,4 +1,5 @@
 """Checks Python's libsql against a node. Arguments: URL TOKEN."""
+
 import sys
 
 import libsql

@@ -85,17 +85,25 @@ def test_ddl_that_fails_leaves_no_transaction(engine):
 
 
 @pytest.mark.parametrize(
-    ("query", "options"),
-    [
-        ("&legacy_transactions=true", {}),
-        ("", {"isolation_level": "AUTOCOMMIT"}),
-        ("", {"connect_args": {"autocommit": True}}),
-    ],
+    "options", [{"isolation_level": "AUTOCOMMIT"}, {"connect_args": {"autocommit": True}}]
 )
-def test_ddl_can_still_commit_by_itself(db, url, query, options):
-    with sa.create_engine(url + query, **options).connect() as connection:
+def test_ddl_can_still_commit_by_itself(db, url, options):
+    with sa.create_engine(url, **options).connect() as connection:
         run(connection, DDL, WITH_INSERT)
     assert content_of(db) == ([("t",), ("u",)], 1)
+
+
+@pytest.mark.parametrize("value", ["true", "false"])
+def test_a_url_with_legacy_transactions_fails_and_names_the_step(url, value):
+    with pytest.raises(sa.exc.ArgumentError, match=r"Commit after DDL.*AUTOCOMMIT"):
+        sa.create_engine(f"{url}&legacy_transactions={value}")
+
+
+def test_the_url_may_name_the_database_main_and_no_other(url):
+    with sa.create_engine(url.replace("?", "/main?")).connect() as connection:
+        assert run(connection, "SELECT 1").scalar() == 1
+    with pytest.raises(sa.exc.ArgumentError, match="must be like"):
+        sa.create_engine(url.replace("?", "/other?"))
 
 
 @pytest.mark.parametrize("before", [[], [DDL]])
@@ -111,7 +119,7 @@ def test_the_application_may_send_its_own_begin(db, engine, before):
 @pytest.mark.parametrize("sql", [DDL, WITH_INSERT])
 @pytest.mark.parametrize("opened", [sa.Engine.connect, orm.Session])
 def test_releasing_a_connection_with_uncommitted_ddl_warns(db, engine, opened, sql):
-    with pytest.warns(RuntimeWarning, match="legacy_transactions=true"), opened(engine) as one:
+    with pytest.warns(RuntimeWarning, match="Call commit"), opened(engine) as one:
         one.execute(sa.text(sql))
     with opened(engine) as one:
         one.execute(sa.text(sql))

@@ -1,4 +1,4 @@
-// Runs the Python client's own checks and tests, and its guide, against one node.
+// Runs the Python client's own tests, and its guide, against one node.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,13 +10,6 @@ import { root } from '#test/structure/source-text.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 import { packWheel } from '../../../tools/package/python-wheel.mjs';
 import { installPython, needsPython, python, run, sources, variablesOf } from './python.ts';
-
-test('the sources pass format, lint and types', needsPython, async () => {
-  await installPython();
-  await run([python, '-m', 'ruff', 'format', '--check']);
-  await run([python, '-m', 'ruff', 'check']);
-  await run([python, '-m', 'mypy']);
-});
 
 test('the client at one node', needsPython, async (t) => {
   const cluster = await Cluster.start(1);

@@ -2,30 +2,13 @@
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { requires } from '#test/e2e/infrastructure/programs.ts';
 import type { Cluster } from '#test/harness/cluster.ts';
-import { root } from '#test/structure/source-text.ts';
+import { sources } from '../../../tools/check/python-environment.mjs';
+
+export { installPython, python, sources } from '../../../tools/check/python-environment.mjs';
 
 export const needsPython = requires('python3');
-export const sources = join(root, 'clients', 'python');
-
-const environment = join(root, 'build', 'python');
-export const python = join(environment, 'bin', 'python');
-
-/** `installed` is written last, so that an interrupted installation is repeated. */
-const installScript = `
-  cat pyproject.toml tests/requirements.txt | cmp -s - "$0/installed" && exit
-  python3 -m venv --clear "$0"
-  "$0/bin/pip" install --quiet --requirement tests/requirements.txt --editable .
-  cat pyproject.toml tests/requirements.txt > "$0/installed"`;
-
-/** Test files that run together take turns. */
-export const installPython = async (): Promise<void> => {
-  await promisify(execFile)('flock', ['.', 'sh', '-ec', installScript, environment], {
-    cwd: sources,
-  });
-};
 
 /** Logs in as the user `application`, at every node. */
 export const variablesOf = ({ file, directory }: Cluster): NodeJS.ProcessEnv => ({

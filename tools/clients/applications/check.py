@@ -40,7 +40,7 @@ def running(*arguments, **options):
 
 
 def check_routes(url, paths, *command, **variables):
-    """Starts a server on the descriptor {fd}. Each of 150 notes is posted twice, and stored once."""
+    """Starts a server on descriptor {fd}. Each of 150 notes is posted twice, and stored once."""
     listener = socket.create_server(("127.0.0.1", 0))
     origin = f"http://127.0.0.1:{listener.getsockname()[1]}"
 

@@ -3,10 +3,11 @@
 from collections.abc import Iterable, Iterator
 from json.encoder import encode_basestring_ascii
 
-from .statement import Json, Statement
+from .protocol import BatchStep, Outcome, Request, Stmt, StoredStmt
+from .statement import Statement
 
 #: A statement, and the `Stmt` that binds it.
-Step = tuple[Statement, Json]
+Step = tuple[Statement, Stmt]
 
 #: An eighth of the server's default limits on the body and on the SQL of a request, and less than
 #: nginx's limit. Larger requests would save no time.
@@ -43,7 +44,7 @@ def batches_of(steps: Iterable[Step], in_transaction: bool) -> Iterator[list[Ste
         yield batch
 
 
-def _size_of(statement: Json) -> int:
+def _size_of(statement: Stmt) -> int:
     """An upper bound in bytes. The server counts a text each time it runs, even if sent once."""
     size = _STEP_BYTES + len(encode_basestring_ascii(statement["sql"]))
     for argument in statement.get("args", ()):
@@ -55,7 +56,7 @@ def _size_of(statement: Json) -> int:
     return size
 
 
-def chain(statements: list[Json]) -> list[Json]:
+def chain(statements: list[Stmt]) -> list[Request]:
     """Returns requests that run each statement only if the one before it has succeeded.
 
     If the last text is repeated, as in `executemany`, it is sent once. `chain_response` finds the
@@ -63,28 +64,27 @@ def chain(statements: list[Json]) -> list[Json]:
     """
     text = statements[-1]["sql"]
     is_shared = len(statements) > 1 and statements[-2]["sql"] == text
-    if is_shared:
-        statements = [_sharing(text, statement) for statement in statements]
-    steps = [
+    sent = [_sharing(text, statement) for statement in statements] if is_shared else statements
+    steps: list[BatchStep] = [
         {"stmt": statement, "condition": {"type": "ok", "step": at - 1} if at else None}
-        for at, statement in enumerate(statements)
+        for at, statement in enumerate(sent)
     ]
-    batch = {"type": "batch", "batch": {"steps": steps}}
+    batch: Request = {"type": "batch", "batch": {"steps": steps}}
     if not is_shared:
         return [batch]
     # A text that stayed stored would travel in each later baton of the transaction.
-    store = {"type": "store_sql", "sql_id": _SQL_ID, "sql": text}
+    store: Request = {"type": "store_sql", "sql_id": _SQL_ID, "sql": text}
     return [store, batch, {"type": "close_sql", "sql_id": _SQL_ID}]
 
 
-def _sharing(text: str, statement: Json) -> Json:
+def _sharing(text: str, statement: Stmt) -> Stmt | StoredStmt:
     """No call that runs several statements returns rows."""
     if statement["sql"] != text:
         return statement
     return {"sql_id": _SQL_ID, "args": statement.get("args"), "want_rows": False}
 
 
-def chain_response(responses: list[Json]) -> Json:
+def chain_response(responses: list[Outcome]) -> Outcome:
     """Takes the responses to a pipeline that begins with a `chain`."""
     first = responses[0]
     is_stored = "error" not in first and first["response"]["type"] == "store_sql"

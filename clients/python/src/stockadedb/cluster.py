@@ -16,14 +16,15 @@ import ssl
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Literal
+from typing import Literal, cast
 
 from .credentials import Credential, Credentials
 from .errors import error_from, outcome_unknown, transaction_closed
 from .exchange import Exchange, Loss, Node, Reply
 from .nodes import Health, Target, find_target
 from .process import Stopwatch
-from .statement import Json, decode
+from .protocol import Pipeline, PipelineResponse
+from .statement import decode
 
 #: `write` is any statement outside a transaction that is not known to be a `read`.
 #: `abort` is the rollback of a transaction whose baton a failed call may have used up.
@@ -76,7 +77,7 @@ class Cluster:
         self._leader: Node | None = None
         self._mark: tuple[str, Stopwatch] | None = None
 
-    def call(self, purpose: Purpose, pipeline: Json, timeout: float) -> Json:
+    def call(self, purpose: Purpose, pipeline: Pipeline, timeout: float) -> PipelineResponse:
         """Returns the body of a response with status 200, within `timeout` seconds.
 
         The values in its rows are those of Python; see `decode`.
@@ -161,12 +162,12 @@ def _failure_from(result: Reply | Loss, url: str) -> _Failure:
         return _Failure("SERVER_ERROR", message, is_temporary, is_temporary)
 
 
-def _response_from(reply: Reply, url: str) -> Json | Loss:
+def _response_from(reply: Reply, url: str) -> PipelineResponse | Loss:
     """Parses a reply with status 200."""
     with contextlib.suppress(ValueError):
         response = _DECODER.decode(reply.body.decode())
         if isinstance(response, dict) and "results" in response:
-            return response
+            return cast(PipelineResponse, response)
     return Loss(f"{url}: the response was cut off, or is not that of a node", was_sent=True)
 
 
@@ -177,7 +178,7 @@ class _Call:
         self,
         cluster: Cluster,
         purpose: Purpose,
-        pipeline: Json,
+        pipeline: Pipeline,
         key: str,
         credential: Credential,
         timeout: float,
@@ -201,7 +202,7 @@ class _Call:
         is_ending = purpose in ("commit", "rollback", "abort")
         self._is_unwanted = None if is_ending else cluster.is_call_unwanted
 
-    def run(self) -> Json:
+    def run(self) -> PipelineResponse:
         try:
             return self._repeat()
         except _Abandoned:
@@ -212,7 +213,7 @@ class _Call:
                 raise outcome_unknown(reason) from None
             raise error_from("SQLITE_INTERRUPT", reason) from None
 
-    def _repeat(self) -> Json:
+    def _repeat(self) -> PipelineResponse:
         pause, since_failure = 0.025, None
         last = _Failure("UNREACHABLE", "no node has answered")
         while True:
@@ -258,7 +259,7 @@ class _Call:
     def _may_have_committed(self) -> bool:
         return self._is_repeat and self._purpose in ("write", "commit")
 
-    def _attempt(self, target: Target) -> Json | _Failure:
+    def _attempt(self, target: Target) -> PipelineResponse | _Failure:
         if target.health == Health.UNTRUSTED:
             advice = "check `ca`, and that each URL has a name from its node's certificate"
             return _Failure("TLS_FAILED", f"No secure connection; {advice} ({target.reason})")

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, ParamSpec
 
 from .cluster import Cluster
 from .conversion import Converter
-from .credentials import Credentials, Path
+from .credentials import Credentials, Login, Path
 from .cursor import LEGACY_TRANSACTION_CONTROL, Cursor
 from .errors import RetryableError, partly_applied
 from .functions import Registrations, Signature
@@ -107,9 +107,8 @@ class Connection:
     ) -> None:
         if not timeout >= 0:
             raise ValueError("The timeout must be a number of seconds, and not negative")
-        url_list = urls.replace(",", " ").split() if isinstance(urls, str) else urls
-        credentials = Credentials(token=token, token_file=token_file, ca=ca, cert=cert, key=key)
-        cluster = Cluster(url_list, credentials)
+        url_list = url_list_from(urls)
+        cluster = self._cluster_for(url_list, Login(token, token_file, ca, cert, key))
         self.row_factory: Callable[[Any, tuple[Any, ...]], Any] | None = None
         self.text_factory: Converter = str
         self._detect_types = detect_types
@@ -271,6 +270,9 @@ class Connection:
         if has_committed and isinstance(error, RetryableError):
             raise partly_applied("The block") from error
 
+    def _cluster_for(self, urls: Sequence[str], login: Login) -> Cluster:
+        return Cluster(urls, Credentials(login))
+
     @property
     def _begins_implicitly(self) -> bool:
         return self._autocommit == LEGACY_TRANSACTION_CONTROL and self._isolation_level is not None
@@ -312,6 +314,10 @@ class Connection:
             except sqlite3.OperationalError as error:
                 self._registrations.explain(error)
                 raise
+
+
+def url_list_from(urls: str | Sequence[str]) -> Sequence[str]:
+    return urls.replace(",", " ").split() if isinstance(urls, str) else urls
 
 
 def _with_factory(default: Callable[_Arguments, Connection]) -> Callable[_Arguments, Connection]:

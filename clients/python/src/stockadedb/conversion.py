@@ -5,25 +5,25 @@ import sqlite3
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from .statement import Json
+from .protocol import Column
 
 #: From `register_converter`, or a `text_factory`.
 Converter = Callable[[bytes], Any]
 
 
-def column_name(column: Json, detect_types: int) -> str:
+def column_name(column: Column, detect_types: int) -> str:
     """With `PARSE_COLNAMES`, the name of "day [date]" is "day"."""
-    name: str = column["name"]
+    name = column["name"]
     return re.split(r" ?\[", name)[0] if detect_types & sqlite3.PARSE_COLNAMES else name
 
 
-def column_converter(column: Json, detect_types: int) -> Converter | None:
+def column_converter(column: Column, detect_types: int) -> Converter | None:
     """The converter that the column's name asks for, or else that of its declared type."""
     types = []
     if detect_types & sqlite3.PARSE_COLNAMES:
         types += re.findall(r"\[([^\[\]]*)\]", column["name"])[:1]
-    if detect_types & sqlite3.PARSE_DECLTYPES and column.get("decltype"):
-        types.append(re.split("[ (]", column["decltype"])[0])
+    if detect_types & sqlite3.PARSE_DECLTYPES and (declared := column.get("decltype")):
+        types.append(re.split("[ (]", declared)[0])
     return next(filter(None, (sqlite3.converters.get(name.upper()) for name in types)), None)
 
 

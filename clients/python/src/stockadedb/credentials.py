@@ -11,6 +11,7 @@ import tempfile
 import weakref
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from .process import Stopwatch, process_identity
 
@@ -33,18 +34,25 @@ class Credential:
     token: str | None = field(repr=False)
 
 
-class Credentials:
-    """Follows a token function, and the files. See `Connection` for the arguments and errors."""
+class Login(NamedTuple):
+    """The arguments of `Connection` that have these names."""
 
-    def __init__(
-        self,
-        *,
-        token: str | Callable[[], str] | None,
-        token_file: Path | None,
-        ca: Path | None,
-        cert: Path | None,
-        key: Path | None,
-    ) -> None:
+    token: str | Callable[[], str] | None
+    token_file: Path | None
+    ca: Path | None
+    cert: Path | None
+    key: Path | None
+
+    def __repr__(self) -> str:
+        """A report of an error may show the local variables."""
+        return "Login(...)"
+
+
+class Credentials:
+    """Follows a token function, and the files. See `Connection` for the errors."""
+
+    def __init__(self, login: Login) -> None:
+        token, token_file, ca, cert, key = login
         if token is not None and token_file is not None:
             raise ValueError("Give either `token` or `token_file`, and not both")
         if key is not None and cert is None:

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from .conversion import Converter, column_converter, column_name, convert_row
 from .errors import RetryableError, partly_applied
+from .protocol import Column
 from .session import Session, is_control
 from .statement import Parameters, Statement, split_script, statement_from
 
@@ -156,7 +157,7 @@ class Cursor:
     def _converts(self) -> bool:
         return bool(self._converters) or self._connection.text_factory is not str
 
-    def _describe(self, columns: list[dict[str, Any]]) -> None:
+    def _describe(self, columns: list[Column]) -> None:
         detect_types = self._connection._detect_types
         names = (column_name(column, detect_types) for column in columns)
         self._description = tuple((name, *[None] * 6) for name in names) or None

@@ -10,7 +10,13 @@ import contextlib
 from collections.abc import Sequence
 from typing import Any
 
-from sqlalchemy import URL, exc, pool, util
+try:
+    from sqlalchemy import URL, exc, pool, util
+except ImportError as error:
+    raise ImportError(
+        "The dialect needs SQLAlchemy 2.0.30 or later: install stockadedb[sqlalchemy]"
+    ) from error
+
 from sqlalchemy.dialects.sqlite.base import SQLiteCompiler, SQLiteExecutionContext
 from sqlalchemy.dialects.sqlite.pysqlite import SQLiteDialect_pysqlite
 from sqlalchemy.sql.compiler import InsertmanyvaluesSentinelOpts
@@ -33,7 +39,7 @@ _ARGUMENTS: dict[str, Any] = {
     "cached_statements": int,
     "check_same_thread": util.asbool,
 }
-_OPTIONS = ["host", *_ARGUMENTS, "begin_before_read", "legacy_transactions"]
+_OPTIONS = ["host", *_ARGUMENTS, "begin_before_read"]
 
 #: Of the values in one INSERT. As JSON, they are still within the server's limit on a request.
 _INSERT_CHARACTERS_MAX = 1_000_000
@@ -99,7 +105,6 @@ class StockadeDialect(SQLiteDialect_pysqlite):
     insertmanyvalues_implicit_sentinel = InsertmanyvaluesSentinelOpts.AUTOINCREMENT
     insertmanyvalues_page_size = 100
     _begins_before_read = False
-    _has_legacy_transactions = False
 
     @classmethod
     def import_dbapi(cls) -> Any:
@@ -118,7 +123,14 @@ class StockadeDialect(SQLiteDialect_pysqlite):
 
     def create_connect_args(self, url: URL) -> tuple[list[Any], dict[str, Any]]:
         query = url.normalized_query
-        if url.username or url.database or not query.keys() <= set(_OPTIONS):
+        if "legacy_transactions" in query:
+            raise exc.ArgumentError(
+                "Remove legacy_transactions from the URL. Commit after DDL and savepoints, or use "
+                'isolation_level="AUTOCOMMIT" (docs/guides/python.md#when-a-transaction-begins)'
+            )
+        # Some programs need the name of a database. SQLite calls its only one `main`.
+        is_main = url.database in (None, "", "main")
+        if url.username or not is_main or not query.keys() <= set(_OPTIONS):
             raise exc.ArgumentError(
                 f"The URL must be like stockade://:TOKEN@HOST:PORT, with only {', '.join(_OPTIONS)}"
             )
@@ -128,7 +140,6 @@ class StockadeDialect(SQLiteDialect_pysqlite):
             hosts.insert(0, f"{host}:{url.port}" if url.port else host)
         last = {name: values[-1] for name, values in query.items()}
         self._begins_before_read = util.asbool(last.get("begin_before_read"))
-        self._has_legacy_transactions = util.asbool(last.get("legacy_transactions"))
         options = {name: parse(last[name]) for name, parse in _ARGUMENTS.items() if name in last}
         login = {"urls": [f"https://{host}" for host in hosts], "token": url.password}
         # The pool passes a connection from thread to thread.
@@ -195,4 +206,4 @@ class StockadeDialect(SQLiteDialect_pysqlite):
         is_asked = context.execution_options.get("begin_before_read", self._begins_before_read)
         if is_for_update or is_asked or own._is_serializable:
             return "always" if self._begins_before_read and is_asked else "before_read"
-        return "never" if self._has_legacy_transactions else "before_write"
+        return "before_write"

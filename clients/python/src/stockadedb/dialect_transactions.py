@@ -156,11 +156,12 @@ def _failure_of_pandas() -> BaseException | None:
     """The exception that is leaving `to_sql`, if there is one.
 
     pandas commits even then, which would keep the first chunks of its rows, and the DROP TABLE or
-    DELETE that has removed the old ones.
+    DELETE that has removed the old ones. Its statements are those of a program that handles an
+    error and means to commit, and it may fail between two of them, so only the caller tells.
     """
     _, error, trace = sys.exc_info()
-    is_in_pandas = trace is not None and trace.tb_frame.f_globals.get("__name__") == "pandas.io.sql"
-    return error if is_in_pandas else None
+    module = "" if trace is None else trace.tb_frame.f_globals.get("__name__", "")
+    return error if module.partition(".")[0] == "pandas" else None
 
 
 def _is_explicit_rollback() -> bool:
@@ -181,6 +182,6 @@ def _warn_if_lost(session: Session, commit_count: int) -> None:
     if session.commit_count == commit_count:
         message = (
             "A connection was released with uncommitted DDL or WITH ... INSERT, UPDATE or DELETE, "
-            "which was rolled back. Call commit(), or add legacy_transactions=true to the URL"
+            "which was rolled back. Call commit(), or use the isolation level AUTOCOMMIT"
         )
         warnings.warn(message, RuntimeWarning, stacklevel=1)

@@ -23,12 +23,22 @@ from .errors import (
     transaction_closed,
 )
 from .process import process_identity
-from .statement import Json, Statement
+from .protocol import (
+    BatchResult,
+    Error,
+    Outcome,
+    Pipeline,
+    PipelineResponse,
+    Request,
+    Stmt,
+    StmtResult,
+)
+from .statement import Statement
 
 #: If a rollback takes longer, the leader ends the transaction by itself.
 _ROLLBACK_SECONDS_MAX = 5
 
-_CLOSE = {"type": "close"}
+_CLOSE: Request = {"type": "close"}
 _CODES_WITHOUT_EFFECT = ("SQLITE_AUTH", "SQLITE_BUSY", "SQLITE_ERROR")
 _READ_VERBS = ("SELECT", "VALUES", "EXPLAIN")
 
@@ -97,6 +107,7 @@ class Session:
         #: A program for `sqlite3` does not expect a REPLACE to cascade, unless it asks for keys.
         self._guards_replace = foreign_keys is None
         self._transaction: _Transaction | None = None
+        self._is_closed = False
 
     @property
     def in_transaction(self) -> bool:
@@ -121,7 +132,7 @@ class Session:
 
     def program_of(self, statement: Statement) -> list[list[Any]]:
         """The rows of its EXPLAIN. There are none if that is invalid, or refused to the user."""
-        step = {**statement.bind_nulls(), "sql": f"EXPLAIN {statement.text}"}
+        step: Stmt = {**statement.bind_nulls(), "sql": f"EXPLAIN {statement.text}"}
         transaction = self._transaction
         try:
             if transaction is not None and (transaction.baton or transaction.failure):
@@ -136,8 +147,8 @@ class Session:
 
     def read_outside_transaction(self, sql: str) -> list[list[Any]]:
         """Returns the rows of a query, and leaves the state of the connection alone."""
-        result, _ = self._call("read", None, [_execute(sql), _CLOSE])["results"]
-        return list(_batch_of(result)["rows"])
+        result, _ = self._call("read", None, [*chain([{"sql": sql}]), _CLOSE])["results"]
+        return _results_in(result)[0]["rows"]
 
     def begin(self, sql: str = "BEGIN") -> None:
         self._transaction = _Transaction(sql, savepoints=[None])
@@ -155,13 +166,16 @@ class Session:
         self._end()
         if transaction and transaction.baton and transaction.owner == process_identity():
             purpose: Purpose = "abort" if transaction.failure else "rollback"
-            pipeline = {"baton": transaction.baton, "requests": [_CLOSE]}
+            pipeline: Pipeline = {"baton": transaction.baton, "requests": [_CLOSE]}
             with contextlib.suppress(sqlite3.Error):
                 self._cluster.call(purpose, pipeline, min(self._timeout, _ROLLBACK_SECONDS_MAX))
 
     def close(self) -> None:
-        self.rollback()
-        self._cluster.close()
+        """Only the first call closes the cluster, which may then serve another session."""
+        if not self._is_closed:
+            self._is_closed = True
+            self.rollback()
+            self._cluster.close()
 
     def control(self, statement: Statement) -> None:
         """Runs transaction control, or a pragma that sets the state of the connection."""
@@ -182,7 +196,7 @@ class Session:
         else:
             raise _sql_error(f"syntax error in {statement.verb}")
 
-    def run(self, steps: list[Step]) -> list[Json]:
+    def run(self, steps: list[Step]) -> list[StmtResult]:
         """Runs bound statements in one request, up to the first error. Returns their results."""
         transaction = self._transaction
         has_written = transaction is not None and transaction.has_written
@@ -226,23 +240,25 @@ class Session:
         """Whether a statement is valid for the schema that the transaction sees."""
         if self._transaction is None or self._transaction.failure or not self._transaction.baton:
             return True
-        request = {"type": "describe", "sql": statement.text}
+        request: Request = {"type": "describe", "sql": statement.text}
         [result] = self._continue(self._transaction, "step", [request])
         _check_baton(self._transaction)
         return "error" not in result
 
-    def _run_in_transaction(self, transaction: _Transaction, steps: list[Json]) -> list[Json]:
-        mode = {"type": "get_autocommit"}
+    def _run_in_transaction(self, transaction: _Transaction, steps: list[Stmt]) -> list[StmtResult]:
+        mode: Request = {"type": "get_autocommit"}
         is_open = bool(transaction.baton or transaction.failure)
         if is_open:
             responses = self._continue(transaction, "step", [*chain(steps), mode])
             batch, state = chain_response(responses), responses[-1]
         else:
-            opening = [*self._pragma_steps(), {"sql": transaction.begin}]
+            opening: list[Stmt] = [*self._pragma_steps(), {"sql": transaction.begin}]
             response = self._call("begin", None, [*chain(opening + steps), mode])
             batch, state = chain_response(response["results"]), response["results"][-1]
             # BEGIN has a result if it has succeeded.
-            is_open = "error" not in batch and _batch_of(batch)["step_results"][len(opening) - 1]
+            is_open = "error" not in batch and bool(
+                _batch_of(batch)["step_results"][len(opening) - 1]
+            )
             transaction.baton = response["baton"] if is_open else None
             transaction.owner = process_identity()
         try:
@@ -260,8 +276,8 @@ class Session:
         return results
 
     def _continue(
-        self, transaction: _Transaction, purpose: Purpose, requests: list[Json]
-    ) -> list[Json]:
+        self, transaction: _Transaction, purpose: Purpose, requests: list[Request]
+    ) -> list[Outcome]:
         """Sends a request of an open transaction, which is lost unless that succeeds."""
         if transaction.owner != process_identity():
             raise sqlite3.ProgrammingError(
@@ -289,30 +305,32 @@ class Session:
         transaction.failure = None
         return list(response["results"])
 
-    def _call(self, purpose: Purpose, baton: str | None, requests: list[Json]) -> Json:
-        pipeline = {"baton": baton, "requests": requests, "guard_replace": self._guards_replace}
+    def _call(
+        self, purpose: Purpose, baton: str | None, requests: list[Request]
+    ) -> PipelineResponse:
+        pipeline: Pipeline = {
+            "baton": baton,
+            "requests": requests,
+            "guard_replace": self._guards_replace,
+        }
         try:
             return self._cluster.call(purpose, pipeline, self._timeout)
         except OutcomeUnknownError:
             self.commit_count += 1
             raise
 
-    def _results_of(self, response: Json) -> list[Json]:
-        batch = _batch_of(response)
-        for result, error in zip(batch["step_results"], batch["step_errors"], strict=True):
-            if error is not None and error["code"] == "BODY_TOO_LARGE":
-                # The steps before this one have run, so the batch must not be split and sent again.
-                raise error_from("SQLITE_TOOBIG", error["message"])
-            _raise_error(error)
+    def _results_of(self, response: Outcome) -> list[StmtResult]:
+        """Also notes the last rowid of the steps before an error."""
+        for result in filter(None, _batch_of(response)["step_results"]):
             self.last_rowid = int(result["last_insert_rowid"] or self.last_rowid)
-        return list(batch["step_results"])
+        return _results_in(response)
 
     def _end(self) -> None:
         self._transaction = None
         # SQLite turns this pragma off at the end of every transaction.
         self._pragmas.pop("DEFER_FOREIGN_KEYS", None)
 
-    def _pragma_steps(self) -> list[Json]:
+    def _pragma_steps(self) -> list[Stmt]:
         return [{"sql": sql} for sql in self._pragmas.values()]
 
     def _set_pragma(self, name: str, statement: Statement) -> None:
@@ -352,7 +370,7 @@ class Session:
         del savepoints[position if verb == "RELEASE" else position + 1 :]
 
 
-def _may_have_written(steps: list[Step], response: Json) -> bool:
+def _may_have_written(steps: list[Step], response: Outcome) -> bool:
     """For a batch outside a transaction. A write that fails may keep rows, as with OR FAIL."""
     if "error" in response:
         has_run = response["error"]["code"] != "BODY_TOO_LARGE"
@@ -379,16 +397,27 @@ def _check_baton(transaction: _Transaction) -> None:
         raise transaction.failure
 
 
-def _execute(sql: str) -> Json:
+def _execute(sql: str) -> Request:
     return {"type": "execute", "stmt": {"sql": sql}}
 
 
-def _batch_of(response: Json) -> Json:
+def _batch_of(response: Outcome) -> BatchResult:
     _raise_error(response.get("error"))
-    return dict(response["response"]["result"])
+    return response["response"]["result"]
 
 
-def _raise_error(error: Json | None) -> None:
+def _results_in(response: Outcome) -> list[StmtResult]:
+    """Raises the error of a `chain`. Without one, each of its steps has a result."""
+    batch = _batch_of(response)
+    for error in filter(None, batch["step_errors"]):
+        if error["code"] == "BODY_TOO_LARGE":
+            # The steps before this one have run, so the batch must not be split and sent again.
+            raise error_from("SQLITE_TOOBIG", error["message"])
+        _raise_error(error)
+    return list(filter(None, batch["step_results"]))
+
+
+def _raise_error(error: Error | None) -> None:
     if error is not None:
         raise error_from(error["code"], error["message"], error.get("extended_code"))
 

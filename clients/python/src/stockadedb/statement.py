@@ -8,11 +8,12 @@ import sqlite3
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from .protocol import Stmt, Value
+
 Parameters = Sequence[Any] | Mapping[str, Any]
-Json = dict[str, Any]
 
 # As in SQLite, a comment or a quotation that is not closed runs to the end of the text.
-_TOKEN = re.compile(
+TOKEN = re.compile(
     r"""--[^\n]* | /\*.*?(?:\*/|\Z)
     | ( (?:'[^']*'?)+ | (?:"[^"]*"?)+ | (?:`[^`]*`?)+ | \[[^\]]*\]?
       | \?\d* | [:@]?[\w$\x80-\U0010ffff]+ | \S )""",
@@ -26,7 +27,7 @@ _COUNTERS = {"LAST_INSERT_ROWID", "CHANGES", "TOTAL_CHANGES"}
 def split_script(script: str) -> Iterator[str]:
     """Yields the statements of a script. SQLite decides which semicolons end one."""
     start = 0
-    for token in _TOKEN.finditer(script):
+    for token in TOKEN.finditer(script):
         if token[1] == ";" and sqlite3.complete_statement(script[start : token.end()]):
             yield script[start : token.end()]
             start = token.end()
@@ -42,7 +43,7 @@ class Statement:
     """
 
     def __init__(self, text: str) -> None:
-        tokens = [token for token in _TOKEN.findall(text) if token]
+        tokens = [token for token in TOKEN.findall(text) if token]
         if "\0" in text:
             raise sqlite3.ProgrammingError("the query contains a null character")
         # A lone surrogate must fail here, where it does not cost the transaction.
@@ -79,7 +80,7 @@ class Statement:
     def stored_query(self) -> "Statement | None":
         """The query of CREATE TABLE ... AS."""
         if self.verb == "CREATE" and "TABLE" in self.words[1:3]:
-            for token in _TOKEN.finditer(self.text):
+            for token in TOKEN.finditer(self.text):
                 if token[0].upper() in ("(", "AS"):
                     return None if token[0] == "(" else Statement(self.text[token.end() :])
         return None
@@ -100,8 +101,8 @@ class Statement:
             name in _COUNTERS and left + right == "()" for name, left, right in calls
         )
 
-    def bind(self, parameters: Parameters = ()) -> Json:
-        """Returns a `Stmt` of libSQL's protocol. Raises what `sqlite3` does for bad parameters."""
+    def bind(self, parameters: Parameters = ()) -> Stmt:
+        """Raises what `sqlite3` does for bad parameters."""
         if isinstance(parameters, Mapping):
             values = [_named_value(name, parameters) for name in self._parameters]
         elif isinstance(parameters, tuple | list):
@@ -118,7 +119,7 @@ class Statement:
             )
         return {"sql": self.text, "args": [_encode(value) for value in values]}
 
-    def bind_nulls(self) -> Json:
+    def bind_nulls(self) -> Stmt:
         return self.bind([None] * len(self._parameters))
 
 
@@ -131,20 +132,22 @@ _cached_statement = functools.lru_cache(128)(Statement)
 
 
 def _words_of(text: str) -> list[str]:
-    return [token for token in _TOKEN.findall(text) if token not in ("", ";")]
+    return [token for token in TOKEN.findall(text) if token not in ("", ";")]
 
 
 def _parameters_among(tokens: list[str]) -> list[str]:
     """The name of each parameter, in SQLite's order. One without a name is "?"."""
     names: list[str] = []
+    seen: set[str] = set()
     for token in tokens:
         if token[0] == "?" and token != "?":
             number = min(int(token[1:]), 32_767)
             names += ["?"] * (number - len(names))
             if number > 0:
                 names[number - 1] = token
-        elif token == "?" or (token[0] in ":@$" and token[1:] and token not in names):
+        elif token == "?" or (token[0] in ":@$" and token[1:] and token not in seen):
             names.append(token)
+            seen.add(token)
     return names
 
 
@@ -156,7 +159,7 @@ def _named_value(name: str, parameters: Mapping[str, Any]) -> Any:
         raise sqlite3.ProgrammingError(message) from None
 
 
-def _encode(value: Any) -> Json:
+def _encode(value: Any) -> Value:
     value = sqlite3.adapt(value, sqlite3.PrepareProtocol, value)
     if value is None or (isinstance(value, float) and math.isnan(value)):
         return {"type": "null"}
@@ -178,7 +181,7 @@ def _encode(value: Any) -> Json:
         raise sqlite3.ProgrammingError(message) from None
 
 
-def decode(value: Json) -> Any:
+def decode(value: Any) -> Any:
     """Converts a `Value` of libSQL's protocol, and returns any other object as it is.
 
     The JSON parser calls it for each object, so that a large result never exists as dictionaries.

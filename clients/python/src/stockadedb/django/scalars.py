@@ -1,0 +1,58 @@
+"""SQL for the functions on text and numbers that Django adds to SQLite."""
+
+from collections.abc import Callable
+
+from .refusal import refusing_sql
+
+
+def _whole_text(text: str) -> str:
+    """SQLite's `length` and `substr` stop at the first null character."""
+    return f"iif(instr({text}, char(0)), {refusing_sql('this function with U+0000')}, {text})"
+
+
+def _repeat(text: str, count: str) -> str:
+    return f"iif({count} IS NULL, NULL, replace(hex(zeroblob({count})), '00', {text}))"
+
+
+def _cut(text: str, length: str, padded: str) -> str:
+    """As in a slice of Python, a negative length counts from the end."""
+    size = f"iif({length} < 0, max(length({text}) + {length}, 0), {length})"
+    return f"substr({_whole_text(padded)}, 1, {size})"
+
+
+def _lpad(text: str, length: str, fill: str) -> str:
+    padding = _repeat(_whole_text(fill), length)
+    return _cut(text, length, f"substr({padding}, 1, max({length} - length({text}), 0)) || {text}")
+
+
+def _rpad(text: str, length: str, fill: str) -> str:
+    return _cut(text, length, f"{text} || {_repeat(fill, length)}")
+
+
+def _reverse(text: str) -> str:
+    return (
+        f"WITH RECURSIVE _reversal (_rest, _done) AS (SELECT {_whole_text(text)}, '' UNION ALL "
+        "SELECT substr(_rest, 2), substr(_rest, 1, 1) || _done FROM _reversal WHERE length(_rest)) "
+        "SELECT _done FROM _reversal WHERE length(_rest) = 0"
+    )
+
+
+def _uuid4() -> str:
+    digits = "substr(hex(randomblob(8)), 1, {})".format
+    variant = "substr('89ab', 1 + (random() & 3), 1)"
+    return f"lower({digits(12)} || '4' || {digits(3)} || {variant} || {digits(15)})"
+
+
+FUNCTIONS: dict[str, Callable[..., str]] = {
+    "BITXOR": lambda left, right: f"({left} | {right}) & ~({left} & {right})",
+    "COT": lambda angle: f"iif(tan({angle}) = 0, {refusing_sql('COT of 0')}, 1 / tan({angle}))",
+    "LPAD": _lpad,
+    "RAND": lambda: f"(random() & {2**53 - 1}) / {2**53}.0",
+    "REPEAT": _repeat,
+    "REVERSE": lambda text: f"({_reverse(text)})",
+    "RPAD": _rpad,
+    "UUIDV4": _uuid4,
+}
+
+#: The SQL of these has its argument in a subquery.
+SUBQUERIES = {"REVERSE"}

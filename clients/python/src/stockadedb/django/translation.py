@@ -1,0 +1,232 @@
+"""Replaces the calls of the Python functions that Django adds to SQLite with plain SQL.
+
+It works on the text of a statement, so it covers the ORM, migrations and raw SQL alike. A statement
+without such a call costs one search.
+"""
+
+import functools
+import inspect
+import re
+import sqlite3
+from collections.abc import Mapping, Sequence
+from datetime import datetime, timezone
+from typing import Any
+
+from ..statement import TOKEN, Parameters
+from . import aggregates, dates, scalars
+from .refusal import not_supported
+from .regex import re2_pattern
+
+#: Each takes the SQL of its arguments, or the value where the annotation is `dates.Constant`.
+_FUNCTIONS = {**scalars.FUNCTIONS, **dates.FUNCTIONS}
+_MISSING = {"MD5", "SHA1", "SHA224", "SHA256", "SHA384", "SHA512", "UUIDV7"}
+_NAMES = {*_FUNCTIONS, *aggregates.FUNCTIONS, *_MISSING}
+_MAY_HAVE_CALL = re.compile(
+    rf"\b(?:(?:{'|'.join(sorted(_NAMES))})\s*\(|REGEXP\b|NOW'\))", re.IGNORECASE
+)
+
+#: After these, a name with parentheses is a table with its columns.
+_BEFORE_TABLE = {"INTO", "TABLE", "VIEW", "EXISTS", "REFERENCES", "WITH", "RECURSIVE", "."}
+#: These bind more tightly than REGEXP, so they would continue its pattern.
+_OPERATORS = {*"|&+-*/%<>", "COLLATE"}
+_RANDOM = re.compile(r"\brandom(blob)?\s*\(", re.IGNORECASE)
+#: In a subquery, these could aggregate its one row instead of the rows of the statement.
+_AGGREGATE = re.compile(
+    r"\b(OVER\b|(avg|count|\w*group_\w+|max|median|min|percentile\w*|string_agg|sum|total)\s*\()",
+    re.IGNORECASE,
+)
+#: A longer argument is computed once, in a subquery. A column is shorter.
+_COPIED_CHARACTERS_MAX = 150
+#: The copies of nested calls multiply.
+_CALL_CHARACTERS_MAX = 1_000_000
+
+
+def translate(sql: str, parameters: Parameters | None) -> tuple[str, Parameters]:
+    """Returns the statement and its parameters, which are unknown for `executemany`.
+
+    Raises:
+        NotSupportedError: no SQL would give exactly the value of Django's function.
+    """
+    if _MAY_HAVE_CALL.search(sql) is None:
+        return sql, parameters or ()
+    return _Translation(sql, parameters).result()
+
+
+class _Translation:
+    def __init__(self, sql: str, parameters: Parameters | None) -> None:
+        self._are_known = parameters is not None
+        self._is_named = isinstance(parameters, Mapping)
+        #: By placeholder. Each gets a number, so that its copies refer to the same value.
+        self._values: dict[str, Any] = (
+            {f":{name}": value for name, value in parameters.items()}
+            if isinstance(parameters, Mapping)
+            else {f"?{number}": value for number, value in enumerate(parameters or (), 1)}
+        )
+        #: The tokens, and the space and the comments before each.
+        self._tokens: list[str] = []
+        self._gaps: list[str] = []
+        end = count = 0
+        for match in TOKEN.finditer(sql):
+            if token := match[1]:
+                count += token == "?"
+                self._tokens.append(f"?{count}" if token == "?" else token)
+                self._gaps.append(sql[end : match.start()])
+                end = match.end()
+        if self._are_known and not self._is_named and count != len(self._values):
+            raise sqlite3.ProgrammingError("Incorrect number of bindings supplied.")
+        self._words = [token.upper() for token in self._tokens]
+        self._is_ddl = self._word(0) in ("CREATE", "ALTER")
+        #: For `Now`. On the server, the time stands still during a transaction.
+        self._now = datetime.now(timezone.utc).strftime("%Y-%m-%d %H:%M:%S.%f")[:-3]
+
+    def result(self) -> tuple[str, Parameters]:
+        sql = self._text(0, len(self._tokens))
+        if self._is_named or not self._are_known:
+            return sql, {name[1:]: value for name, value in self._values.items()}
+        numbers: dict[str, int] = {}
+
+        def renumber(match: re.Match[str]) -> str:
+            if match[0] not in self._values:
+                return match[0]
+            return f"?{numbers.setdefault(match[0], len(numbers) + 1)}"
+
+        return TOKEN.sub(renumber, sql), [self._values[name] for name in numbers]
+
+    def _word(self, at: int) -> str:
+        return self._words[at] if 0 <= at < len(self._words) else ""
+
+    def _text(self, start: int, end: int) -> str:
+        parts, at = [], start
+        while at < end:
+            word, gap = self._words[at], self._gaps[at] if at > start else ""
+            is_name = word in _NAMES and self._word(at - 1) not in _BEFORE_TABLE
+            if is_name and self._word(at + 1) == "(":
+                text, at = self._call(at)
+            elif word == "REGEXP" and self._word(at - 1) != ".":
+                text, at = self._regexp(at)
+            elif word == "'NOW'" and self._is_call_of_now(at):
+                text, at = self._placeholder(self._now), at + 1
+            else:
+                text, at = self._tokens[at], at + 1
+            parts += [gap, text]
+        return "".join(parts)
+
+    def _is_call_of_now(self, at: int) -> bool:
+        return not self._is_ddl and (self._word(at - 4), self._word(at + 1)) == ("STRFTIME", ")")
+
+    def _placeholder(self, value: str) -> str:
+        """A value stays out of the text if it can, because the server keeps and shows texts."""
+        if self._is_ddl or not self._are_known:
+            return "'{}'".format(value.replace("'", "''"))
+        number = len(self._values) + 1
+        name = f":_value{number}" if self._is_named else f"?{number}"
+        self._values[name] = value
+        return name
+
+    def _arguments(self, opening: int) -> tuple[list[tuple[int, int]], int]:
+        """The start and the end of each, and the position after the closing parenthesis."""
+        spans, depth, start = [], 0, opening + 1
+        for at in range(opening, len(self._words)):
+            word = self._words[at]
+            depth += (word == "(") - (word == ")")
+            if depth == 0 or (depth == 1 and word == ","):
+                spans += [(start, at)] if at > start else []
+                start = at + 1
+            if depth == 0:
+                return spans, at + 1
+        raise sqlite3.OperationalError("incomplete input")
+
+    def _call(self, at: int) -> tuple[str, int]:
+        name = self._words[at]
+        if name in _MISSING:
+            raise not_supported(f"the function {name}")
+        spans, end = self._arguments(at + 1)
+        if name in aggregates.FUNCTIONS:
+            sql, end = self._aggregate(name, spans, end)
+        else:
+            sql = self._scalar(name, spans)
+        if len(sql) > _CALL_CHARACTERS_MAX:
+            raise not_supported(f"such deeply nested calls of {name}")
+        # Like the result of a function, that of the plus sign has no affinity.
+        return f"(+({sql}))", end
+
+    def _aggregate(self, name: str, spans: list[tuple[int, int]], end: int) -> tuple[str, int]:
+        if len(spans) != 1:
+            raise _wrong_count(name)
+        clause_end = self._arguments(end + 1)[1] if self._word(end) == "FILTER" else end
+        if self._word(clause_end) == "OVER" or self._word(spans[0][0]) == "DISTINCT":
+            raise not_supported(f"{name} with a window or DISTINCT")
+        value, clause = self._text(*spans[0]), self._text(end, clause_end)
+        _refuse_random(name, value + clause)
+        return aggregates.FUNCTIONS[name](f"({value})", clause), clause_end
+
+    def _scalar(self, name: str, spans: list[tuple[int, int]]) -> str:
+        are_constant = _constant_arguments(name)
+        if len(spans) != len(are_constant):
+            raise _wrong_count(name)
+        is_subquery = name in scalars.SUBQUERIES
+        arguments, columns = [], []
+        for span, is_constant in zip(spans, are_constant, strict=True):
+            if is_constant:
+                arguments.append(self._constant(name, *span))
+                continue
+            sql = self._text(*span)
+            _refuse_random(name, sql)
+            # An index, a constraint or a generated column cannot have a subquery.
+            may_move = not self._is_ddl and not _AGGREGATE.search(self._source(*span))
+            if is_subquery and not may_move:
+                raise not_supported(f"{name} of an aggregate, or in the schema")
+            if may_move and len(sql) > _COPIED_CHARACTERS_MAX:
+                columns.append(f"{sql} AS _argument{len(arguments)}")
+                sql = f"_argument{len(arguments)}"
+            arguments.append(f"({sql})")
+        body = _FUNCTIONS[name](*arguments)
+        return f"SELECT {body} FROM (SELECT {', '.join(columns)})" if columns else body
+
+    def _source(self, start: int, end: int) -> str:
+        """Without names in quotes and literals. Each of Django's aggregates appears as `sum`."""
+        words = (word for word in self._words[start:end] if word[0] not in "'\"")
+        return " ".join("sum" if word in aggregates.FUNCTIONS else word for word in words)
+
+    def _constant(self, name: str, start: int, end: int) -> Any:
+        """The value of a parameter or a literal."""
+        if self._word(start) == "(" and self._arguments(start)[1] == end:
+            return self._constant(name, start + 1, end - 1)
+        token = self._tokens[start] if end == start + 1 and self._word(start) else ""
+        if token in self._values:
+            return self._values[token]
+        if token.startswith("'"):
+            return token[1:-1].replace("''", "'")
+        if token.upper() == "NULL":
+            return None
+        raise not_supported(f"{name} with a computed pattern, unit or time zone")
+
+    def _regexp(self, at: int) -> tuple[str, int]:
+        """Django sends `REGEXP ?`, or `REGEXP '(?i)' || ?`."""
+        pieces: list[Any] = []
+        while not pieces or self._words[at - 1 : at + 1] == ["|", "|"]:
+            end = self._arguments(at + 1)[1] if self._word(at + 1) == "(" else at + 2
+            pieces.append(self._constant("REGEXP", at + 1, end))
+            at = end + 1
+        if self._word(end) in _OPERATORS:
+            raise not_supported("REGEXP with a computed pattern")
+        if None in pieces:
+            return "REGEXP NULL", end
+        pattern = re2_pattern("".join(map(str, pieces)))
+        return f"REGEXP {self._placeholder(pattern)}", end
+
+
+@functools.cache
+def _constant_arguments(name: str) -> Sequence[bool]:
+    arguments = inspect.signature(_FUNCTIONS[name]).parameters.values()
+    return [argument.annotation is dates.Constant for argument in arguments]
+
+
+def _refuse_random(name: str, sql: str) -> None:
+    """Each copy of the argument would have another value."""
+    if _RANDOM.search(sql):
+        raise not_supported(f"{name} of a random value")
+
+
+def _wrong_count(name: str) -> sqlite3.Error:
+    return sqlite3.OperationalError(f"wrong number of arguments to function {name}()")

@@ -1,0 +1,1 @@
+"""A small Django project, which is also its only application."""

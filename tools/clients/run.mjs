@@ -34,12 +34,15 @@ const versions = {
   gorqlite: 'v0.0.0-20261020015727-7224ce2bd419',
   'rqlite-client': '1.0.0',
   celery: '5.6.3',
+  dlt: '1.34.0',
   fastapi: '0.170.12',
   'flask-migrate': '4.1.0',
   gunicorn: '27.0.1',
   optuna: '5.1.0',
   pandas: '3.1.2',
   peewee: '4.5.6',
+  prefect: '3.10.0',
+  wagtail: '8.1.1',
   // These run stockadedb-client.
   'node-20': '20.20.2',
   'node-22': '22.24.0',
@@ -61,12 +64,14 @@ const flask = [
 /** The software that runs on `stockadedb`, and what each needs besides. */
 const applications = /** @type {const} */ ([
   ['celery', []],
+  ['dlt', []],
   ['fastapi', ['sqlmodel==0.0.70', 'uvicorn==0.59.0', 'aiosqlite==0.22.1', 'greenlet==3.5.6']],
   ['flask-migrate', flask],
   ['gunicorn', [...flask, 'gevent==26.9.0', 'packaging==26.4']],
   ['optuna', []],
   ['pandas', []],
   ['peewee', []],
+  ['prefect', []],
 ]);
 
 const node = await findNode();
@@ -128,6 +133,7 @@ const env = {
 const outcomes = {};
 
 const rqliteClients = new Set(['pyrqlite', 'sqlalchemy-rqlite', 'gorqlite', 'rqlite-client']);
+const killsLeaders = new Set(['wagtail']);
 /** @type {Map<keyof typeof versions, (url: URL) => Command>} */
 const rqliteChecks = new Map();
 
@@ -189,7 +195,7 @@ const runCheck = async (name, check, env) => {
   const [command, ...args] = check(url);
   const { status } = spawnSync(command, args, { cwd: directory, env, stdio: 'inherit' });
   // Becoming leader would have changed the term.
-  if ((await fetchRaftStatus(url.origin)).term !== term)
+  if (!killsLeaders.has(name) && (await fetchRaftStatus(url.origin)).term !== term)
     return 'failed: an election interrupted it';
   return status === 0 ? `ok (${versions[name]})` : 'failed: see above';
 };
@@ -277,6 +283,12 @@ const checkPythonApplications = async () => {
       () => [python, '-B', join(here, 'applications/check.py'), name, url],
     );
   }
+  const wagtail = [`wagtail==${versions.wagtail}`, `gunicorn==${versions.gunicorn}`];
+  await checkClient(
+    'wagtail',
+    [[python, '-m', 'pip', 'install', '-q', ...wagtail, `${join(root, 'clients/python')}[django]`]],
+    () => [python, '-B', join(here, 'applications/check_wagtail.py'), join(directory, 'cluster')],
+  );
 };
 
 /**

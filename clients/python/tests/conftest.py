@@ -27,7 +27,9 @@ settings.load_profile("stockade")
 
 def drop_tables(connection):
     tables = "SELECT name FROM sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite%'"
-    connection.executescript("".join(f'DROP TABLE "{one}";' for (one,) in connection.execute(tables)))
+    connection.executescript(
+        "".join(f'DROP TABLE "{one}";' for (one,) in connection.execute(tables))
+    )
 
 
 @pytest.fixture(scope="session")

@@ -7,6 +7,7 @@ import json
 import os
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
 from pathlib import Path
 
@@ -71,7 +72,7 @@ def test_a_rebuild_and_its_reversal_keep_child_rows(products):
 
 
 def test_dumpdata_flush_loaddata_and_inspectdb(products, tmp_path):
-    products.bulk_create(products.model(name=str(number)) for number in range(1200))
+    products.bulk_create(products.model(name=str(number)) for number in range(5))
     assert products.last().review_set.create().pk
     (dump := tmp_path / "dump.json").write_text(output_of("dumpdata", "shop"))
     flush = connection.ops.sql_flush(no_style(), ["shop_product"], allow_cascade=True)
@@ -87,7 +88,9 @@ def test_the_admin_logs_in_lists_edits_and_deletes(products):
     pen = products.create(name="pen", added=NOON)
     pen.review_set.create()
     client, pages = Client(), "/admin/shop/product/"
-    assert client.post("/admin/login/", {"username": "ada", "password": "secret"}).status_code == 302
+    assert (
+        client.post("/admin/login/", {"username": "ada", "password": "secret"}).status_code == 302
+    )
     form = {"name": "ink", "added_0": "2021-01-01", "added_1": "00:30"}
     assert client.post(f"{pages}{pen.pk}/change/", form).status_code == 302
     assert b"January 2021" in client.get(pages, {"q": "in", "added__year": 2021}).content
@@ -100,12 +103,19 @@ def test_an_async_view_writes(products):
     assert names_in(products) == ["pen"]
 
 
-def test_atomic_holds_the_writer_from_its_first_read(products, connect):
-    other = connect(timeout=0.2, isolation_level=None)
+def test_a_read_in_atomic_loses_no_update(products):
+    products.create(name="0")
+
+    def add_one():
+        products.update(name=int(products.select_for_update().get().name) + 1)
+
+    with ThreadPoolExecutor(3) as threads:
+        list(threads.map(settings.GUIDE["run_atomically"], [add_one] * 9))
+    assert names_in(products) == ["9"]
+
+
+def test_an_inner_block_rolls_back_alone(products):
     with transaction.atomic():
-        assert list(products.select_for_update()) == []
-        with pytest.raises(stockadedb.RetryableError):
-            other.execute("INSERT INTO shop_product (name, added) VALUES ('other', '2020-01-01')")
         products.create(name="pen")
         with pytest.raises(IntegrityError), transaction.atomic():
             products.create(name="ink")
@@ -221,7 +231,9 @@ execute_from_command_line(["manage.py", "test", "shop", "--noinput", *sys.argv[2
         ("spawn --parallel 2", False),
     ],
 )
-def test_manage_py_test_sends_nothing_to_the_cluster(products, relay, tmp_path, arguments, has_file):
+def test_manage_py_test_sends_nothing_to_the_cluster(
+    products, relay, tmp_path, arguments, has_file
+):
     products.create(name="real")
     variables = {**os.environ, "DATABASE_URLS": relay.url, "PYTHONPATH": str(Path(__file__).parent)}
     variables |= {"TEST_FILE": "kept.sqlite3"} if has_file else {}

@@ -15,14 +15,18 @@ from hypothesis import strategies as st
 ALIASES = "default", "own"
 #: With summer time in both hemispheres, negative, of half an hour and for Ramadan; with offsets of
 #: half and quarter hours; and with a day that was skipped.
-ZONES = """Europe/Berlin America/New_York America/St_Johns Australia/Lord_Howe Australia/Adelaide
-    Asia/Kolkata Asia/Kathmandu Asia/Tehran Pacific/Chatham Pacific/Apia Europe/Dublin
-    Africa/Casablanca America/Santiago America/Nuuk""".split()
-UNITS = "year quarter month week day hour minute second".split()
+ZONES = [
+    *("Europe/Berlin", "America/New_York", "America/Santiago", "America/Nuuk", "Europe/Dublin"),
+    *("Australia/Lord_Howe", "Africa/Casablanca", "America/St_Johns", "Australia/Adelaide"),
+    *("Asia/Kolkata", "Asia/Kathmandu", "Asia/Tehran", "Pacific/Chatham", "Pacific/Apia"),
+]
+UNITS = ["year", "quarter", "month", "week", "day", "hour", "minute", "second"]
 FIELDS = [*UNITS, "iso_year", "week_day", "iso_week_day"]
 
 # Shrinking a failure would take minutes.
-fewer = settings(max_examples=settings().max_examples // 10, phases=[Phase.explicit, Phase.generate])
+fewer = settings(
+    max_examples=settings().max_examples // 10, phases=[Phase.explicit, Phase.generate]
+)
 moments = st.datetimes(datetime(2, 1, 1), datetime(9998, 1, 1), timezones=st.just(timezone.utc))
 durations = st.timedeltas(timedelta(days=-300), timedelta(days=300))
 integers = st.integers(-(2**63), 2**63 - 1)
@@ -36,7 +40,7 @@ def store(shop, rows):
 
 
 def assert_same(shop, query):
-    """In a transaction, the server has other date functions. Values are compared with their type."""
+    """In a transaction, the server has other date functions. `repr` also compares the types."""
     ours, own = (shop.Sample.objects.using(alias).order_by("id") for alias in ALIASES)
     expected = [repr(row) for row in query(own)]
     for block in contextlib.nullcontext(), transaction.atomic():
@@ -111,7 +115,16 @@ def test_times_that_are_stored_in_a_zone(shop, stored, years, distance):
 
 @fewer
 @given(st.lists(st.tuples(moments, st.times(), durations), min_size=5), durations)
-@example([(datetime(2020, 12, 31, 23, 59, 59, 999_999, timezone.utc), datetime.max.time(), timedelta(0, 0, 1))], timedelta(0, 0, -1))
+@example(
+    [
+        (
+            datetime(2020, 12, 31, 23, 59, 59, 999_999, timezone.utc),
+            datetime.max.time(),
+            timedelta(0, 0, 1),
+        )
+    ],
+    timedelta(0, 0, -1),
+)
 def test_durations_and_plain_dates(shop, rows, step):
     store(
         shop,
@@ -127,8 +140,8 @@ def test_durations_and_plain_dates(shop, rows, step):
         F("moment") - models.Subquery(first.values("moment")),
         F("day") - date(2000, 2, 29),
         F("time") - models.Subquery(first.values("time")),
-        F("duration") * 3,
-        F("duration") / 7,
+        models.ExpressionWrapper(F("duration") * 3, models.DurationField()),
+        models.ExpressionWrapper(F("duration") / 7, models.DurationField()),
         functions.TruncWeek(F("moment") + F("duration")),
         *(functions.Extract("day", field) for field in FIELDS if field not in UNITS[5:]),
         *(functions.Trunc("day", unit) for unit in UNITS[:5]),
@@ -156,6 +169,9 @@ def test_text_and_numbers(shop, rows):
         functions.Sign("real"),
         functions.Sign(functions.Cot("real")),
     )
+    long = functions.Repeat(functions.Repeat(Value("a"), 1), 1)
+    padded = functions.LPad(functions.LPad(long, 1), models.Count("*"), **text)
+    assert_same(shop, lambda samples: samples.aggregate(padded=padded).values())
 
 
 @fewer
@@ -164,7 +180,10 @@ def test_text_and_numbers(shop, rows):
 def test_statistics_of_values_that_are_close_together(shop, center, offsets):
     store(
         shop,
-        [{"integer": center + n, "real": center + n / 7, "text": at % 2} for at, n in enumerate(offsets)],
+        [
+            {"integer": center + n, "real": center + n / 7, "duration": timedelta(at % 2)}
+            for at, n in enumerate(offsets)
+        ],
     )
     aggregates = [
         function(column, sample=sample, filter=condition)
@@ -176,15 +195,22 @@ def test_statistics_of_values_that_are_close_together(shop, center, offsets):
         aggregates += [one("integer") for one in (models.BitAnd, models.BitOr, models.BitXor)]
     named = {f"value{at}": one for at, one in enumerate(aggregates)}
     ours, own = (
-        shop.Sample.objects.using(alias).values("text").annotate(**named).order_by("text")
+        shop.Sample.objects.using(alias).values("duration").annotate(**named).values_list(*named)
         for alias in ALIASES
     )
-    assert list(ours) == [pytest.approx(row, rel=1e-9, abs=0) for row in own]
+    expected = [
+        tuple(pytest.approx(one, rel=1e-9, abs=0) if isinstance(one, float) else one for one in row)
+        for row in own.order_by("duration")
+    ]
+    assert list(ours.order_by("duration")) == expected
 
 
-PATTERNS = r"""^\w+$ \d \s \W$ [^\d\s] ^[a-z]+\Z ^.$ (?s)^.$ (?m)^b$ a{,2}b ^(a|é)*?$ \bé\b i k ß [^i]
-    (?a)\w\b (?a:k) (?-i:A)b [\]-] ^$ ['%?]""".split()
-SUBJECTS = [None, "", *"aAéÉ٣\n\x1c\xa0İıKẞ]'😀", "ab\n", "a\nb", "Ab", "éé", "x é.", "aaab"]
+PATTERNS = [
+    *(r"^\w+$", r"\d", r"\s", r"\W$", r"[^\d\s]", r"^[a-z]+\Z", "^.$", "(?s)^.$", "(?m)^b$", "^$"),
+    *("a{,2}b", "^(a|é)*?$", r"\bé\b", "i", "k", "ß", "[^i]", r"(?a)\w\b", "(?a:k)", "(?-i:A)b"),
+    *(r"[\]-]", "['%?]"),
+]
+SUBJECTS = [None, "", *"aAéÉ٣\n\x1c\xa0\u0130\u0131\u212aẞ]'😀", "ab\n", "a\nb", "Ab", "éé", "x é.", "aaab"]
 
 
 @pytest.mark.parametrize("lookup", ["text__regex", "text__iregex"])
@@ -202,7 +228,7 @@ def test_regular_expressions(shop, lookup):
         functions.Repeat("fill", functions.Cast(functions.Random(), models.IntegerField())),
         F("moment") + timedelta(days=3_000_000),
         F("moment") - timedelta(days=730_200),
-        F("duration") * 2**40,
+        models.ExpressionWrapper(F("duration") * 2**40, models.DurationField()),
         models.Window(models.StdDev("id")),
         *(Q(fill__regex=one) for one in (r"(a)\1", "a(?=b)", "a$\n", r".\b.", F("text"))),
     ],
@@ -228,4 +254,16 @@ def test_raw_sql_keeps_its_parameters_literals_and_comments(shop):
         cursor.executemany("UPDATE shop_sample SET text = repeat(%s, %s)", [("b", 1), ("é", 2)])
         assert cursor.execute(sql, ["x", r"\w", 7]).fetchall() == [("%%x", "md5(?)", 1, 7)]
         named = sql.replace("%s", "%({})s").format("a", "b", "a")
-        assert cursor.execute(named, {"a": "x", "b": "^a"}).fetchall() == [("%%x", "md5(?)", 0, "x")]
+        assert cursor.execute(named, {"a": "x", "b": "^a"}).fetchall() == [
+            ("%%x", "md5(?)", 0, "x")
+        ]
+
+
+def test_now_advances_during_a_transaction(shop):
+    store(shop, [{}])
+    with transaction.atomic():
+        shop.Sample.objects.update(text="begun")
+        before = datetime.now(timezone.utc)
+        shop.Sample.objects.update(moment=functions.Now())
+    stored = shop.Sample.objects.get().moment
+    assert before - timedelta(milliseconds=1) < stored <= datetime.now(timezone.utc)

@@ -198,6 +198,40 @@ def check_peewee(url):
     assert [person.name for person in Person.select()] == ["Ada"]
 
 
+def check_dlt(url):
+    import dlt
+
+    os.environ["RUNTIME__DLTHUB_TELEMETRY"] = "false"
+    destination = dlt.destinations.sqlalchemy(url.replace("?", "/main?", 1))
+    pipeline = dlt.pipeline("check", "pipelines", destination=destination, dataset_name="main")
+    for rows in [{"n": 1}, {"n": 2}], [{"n": 3, "added": "a column"}]:
+        pipeline.run(rows, table_name="item", write_disposition="append")
+    rows = query(url, "SELECT n, added FROM item ORDER BY n")
+    assert rows == [(1, None), (2, None), (3, "a column")], rows
+
+
+PREFECT_FLOW = """
+from prefect import flow, task
+square = task(lambda number: number**2, name="square")
+squares = flow(lambda count: [square(number) for number in range(count)], name="squares")
+assert [squares(count) for count in (2, 3)] == [[0, 1], [0, 1, 4]]"""
+
+
+def check_prefect(url):
+    settings = {
+        "HOME": os.getcwd(),
+        "SERVER_DATABASE_CONNECTION_URL": url.replace("sqlite:", "sqlite+aiosqlite:"),
+        "SERVER_EPHEMERAL_ENABLED": "true",
+        "SERVER_EPHEMERAL_STARTUP_TIMEOUT_SECONDS": "300",
+        "SERVER_ANALYTICS_ENABLED": "false",
+        "LOGGING_LEVEL": "WARNING",
+    }
+    os.environ.update({f"PREFECT_{name}": value for name, value in settings.items()})
+    os.environ["DO_NOT_TRACK"] = "1"
+    subprocess.run([sys.executable, "-c", PREFECT_FLOW], check=True)
+    assert query(url, "SELECT state_type FROM flow_run") == [("COMPLETED",)] * 2
+
+
 def main(name, stockade_url):
     tables = sa.inspect(sa.create_engine(stockade_url)).get_table_names()
     query(f"{stockade_url}&foreign_keys=false", *[f'DROP TABLE "{t}"' for t in tables], "SELECT 1")

@@ -2,6 +2,7 @@
 
 import sqlite3
 
+import django
 from django.db.backends.sqlite3 import features
 
 _SKIPS = {
@@ -10,8 +11,8 @@ _SKIPS = {
         for name in ("MD5", "SHA1", "SHA224", "SHA256", "SHA384", "SHA512")
         for test in ("test_basic", "test_transform")
     },
-    "NotSupportedError: a regular expression must be known before the statement runs.": {
-        "expressions.tests.BasicExpressionsTests.test_lookups_subquery",
+    "OperationalError: the test reads a column that is missing, which SQLite takes for a string.": {
+        "schema.tests.SchemaTests.test_autofield_to_o2o",
     },
     "IntegrityError: rowids end at 2^63 - 2^32 - 1.": {
         "model_fields.test_autofield.BigAutoFieldTests.test_documented_range",
@@ -22,6 +23,10 @@ _SKIPS = {
         ),
     },
 }
+if django.VERSION >= (6, 1):
+    _SKIPS["NotSupportedError: a regular expression must be known before the statement runs."] = {
+        "expressions.tests.BasicExpressionsTests.test_lookups_subquery",
+    }
 
 
 class DatabaseFeatures(features.DatabaseFeatures):

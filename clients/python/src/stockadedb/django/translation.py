@@ -6,6 +6,7 @@ without such a call costs one search.
 
 import functools
 import inspect
+import itertools
 import re
 import sqlite3
 from collections.abc import Mapping, Sequence
@@ -30,11 +31,7 @@ _BEFORE_TABLE = {"INTO", "TABLE", "VIEW", "EXISTS", "REFERENCES", "WITH", "RECUR
 #: These bind more tightly than REGEXP, so they would continue its pattern.
 _OPERATORS = {*"|&+-*/%<>", "COLLATE"}
 _RANDOM = re.compile(r"\brandom(blob)?\s*\(", re.IGNORECASE)
-#: In a subquery, these could aggregate its one row instead of the rows of the statement.
-_AGGREGATE = re.compile(
-    r"\b(OVER\b|(avg|count|\w*group_\w+|max|median|min|percentile\w*|string_agg|sum|total)\s*\()",
-    re.IGNORECASE,
-)
+_AGGREGATE = re.compile(r"AVG|COUNT|\w*GROUP_\w+|MAX|MEDIAN|MIN|PERCENTILE\w*|STRING_AGG|SUM|TOTAL")
 #: A longer argument is computed once, in a subquery. A column is shorter.
 _COPIED_CHARACTERS_MAX = 150
 #: The copies of nested calls multiply.
@@ -164,7 +161,10 @@ class _Translation:
         are_constant = _constant_arguments(name)
         if len(spans) != len(are_constant):
             raise _wrong_count(name)
-        is_subquery = name in scalars.SUBQUERIES
+        # An index, a constraint or a generated column cannot have a subquery.
+        may_move = not self._is_ddl and not any(self._has_aggregate(*span) for span in spans)
+        if name in scalars.SUBQUERIES and not may_move:
+            raise not_supported(f"{name} of an aggregate, or in the schema")
         arguments, columns = [], []
         for span, is_constant in zip(spans, are_constant, strict=True):
             if is_constant:
@@ -172,10 +172,6 @@ class _Translation:
                 continue
             sql = self._text(*span)
             _refuse_random(name, sql)
-            # An index, a constraint or a generated column cannot have a subquery.
-            may_move = not self._is_ddl and not _AGGREGATE.search(self._source(*span))
-            if is_subquery and not may_move:
-                raise not_supported(f"{name} of an aggregate, or in the schema")
             if may_move and len(sql) > _COPIED_CHARACTERS_MAX:
                 columns.append(f"{sql} AS _argument{len(arguments)}")
                 sql = f"_argument{len(arguments)}"
@@ -183,10 +179,13 @@ class _Translation:
         body = _FUNCTIONS[name](*arguments)
         return f"SELECT {body} FROM (SELECT {', '.join(columns)})" if columns else body
 
-    def _source(self, start: int, end: int) -> str:
-        """Without names in quotes and literals. Each of Django's aggregates appears as `sum`."""
-        words = (word for word in self._words[start:end] if word[0] not in "'\"")
-        return " ".join("sum" if word in aggregates.FUNCTIONS else word for word in words)
+    def _has_aggregate(self, start: int, end: int) -> bool:
+        """In a subquery, it could aggregate that one row instead of the rows of the statement."""
+        return any(
+            word == "OVER"
+            or (following == "(" and (word in aggregates.FUNCTIONS or _AGGREGATE.fullmatch(word)))
+            for word, following in itertools.pairwise(self._words[start:end])
+        )
 
     def _constant(self, name: str, start: int, end: int) -> Any:
         """The value of a parameter or a literal."""

@@ -5,7 +5,9 @@ from django.utils import timezone
 
 
 def key():
-    return "id", models.AutoField(primary_key=True, auto_created=True, serialize=False, verbose_name="ID")
+    return "id", models.AutoField(
+        primary_key=True, auto_created=True, serialize=False, verbose_name="ID"
+    )
 
 
 class Migration(migrations.Migration):

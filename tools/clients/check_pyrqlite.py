@@ -31,11 +31,17 @@ cursor = connect(password).cursor()
 
 # CRUD and parameters, which this client writes into the text itself.
 cursor.execute("DROP TABLE IF EXISTS py_one")
-cursor.execute("CREATE TABLE py_one (id INTEGER PRIMARY KEY, name TEXT UNIQUE, n INTEGER, data BLOB, at TIMESTAMP)")
+cursor.execute(
+    "CREATE TABLE py_one "
+    "(id INTEGER PRIMARY KEY, name TEXT UNIQUE, n INTEGER, data BLOB, at TIMESTAMP)"
+)
 assert cursor.execute("INSERT INTO py_one(name) VALUES(?)", ("eve",)).lastrowid == 1
 assert cursor.execute("INSERT INTO py_one(name) VALUES(:name)", {"name": "it's"}).lastrowid == 2
 assert cursor.execute("UPDATE py_one SET name = ? WHERE id = ?", ("ada", 1)).rowcount == 1
-assert rows("SELECT id, name FROM py_one WHERE id > ? ORDER BY id", (0,)) == [(1, "ada"), (2, "it's")]
+assert rows("SELECT id, name FROM py_one WHERE id > ? ORDER BY id", (0,)) == [
+    (1, "ada"),
+    (2, "it's"),
+]
 assert cursor.execute("DELETE FROM py_one WHERE id = ?", (2,)).rowcount == 1
 
 # `executemany` is its only transaction: commit() and rollback() do nothing. It logs the error of a

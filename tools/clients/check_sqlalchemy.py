@@ -4,8 +4,25 @@ import os
 import sys
 from datetime import datetime
 
-from sqlalchemy import TIMESTAMP, BigInteger, Column, DateTime, Integer, LargeBinary, MetaData, String, Table
-from sqlalchemy import create_engine, delete, exc, func, insert, select, text, update
+from sqlalchemy import (
+    TIMESTAMP,
+    BigInteger,
+    Column,
+    DateTime,
+    Integer,
+    LargeBinary,
+    MetaData,
+    String,
+    Table,
+    create_engine,
+    delete,
+    exc,
+    func,
+    insert,
+    select,
+    text,
+    update,
+)
 from sqlalchemy.engine import URL
 
 host, port, user, password = sys.argv[1:5]
@@ -39,7 +56,9 @@ with engine.connect() as connection:
     assert connection.execute(select(func.count()).select_from(people)).scalar() == 4
     one = connection.execute(select(people.c.name).where(people.c.large == largest)).scalar()
     assert one == "ada", one
-    assert connection.execute(update(people).where(people.c.id == 2).values(name="eve")).rowcount == 1
+    assert (
+        connection.execute(update(people).where(people.c.id == 2).values(name="eve")).rowcount == 1
+    )
     connection.execute(update(people).where(people.c.id == 2).values(large=least))
     assert connection.execute(select(people.c.large).where(people.c.id == 2)).scalar() == least
     assert connection.execute(delete(people).where(people.c.name == "it's")).rowcount == 1
@@ -68,7 +87,9 @@ with engine.connect() as connection:
 times = Table("alchemy_times", MetaData(), Column("stamp", TIMESTAMP), Column("at", DateTime))
 moment = datetime(2026, 3, 1, 10, 0, 0, 250000)
 # pyrqlite converts a TIMESTAMP itself, from the form that rqlite gives it.
-with create_engine(url, connect_args={"scheme": "https"}, native_datetime=True).begin() as connection:
+with create_engine(
+    url, connect_args={"scheme": "https"}, native_datetime=True
+).begin() as connection:
     times.drop(connection, checkfirst=True)
     times.create(connection)
     connection.execute(insert(times).values(stamp=moment, at=moment))
@@ -79,7 +100,9 @@ with create_engine(url, connect_args={"scheme": "https"}, native_datetime=True).
 clerk = url.set(username="clerk", password=os.environ["CLERK_PASSWORD"])
 with create_engine(clerk, connect_args={"scheme": "https"}).begin() as connection:
     connection.execute(insert(people), [{"name": "x"}, {"name": "y"}])
-    assert connection.execute(update(people).where(people.c.name == "x").values(large=1)).rowcount == 1
+    assert (
+        connection.execute(update(people).where(people.c.name == "x").values(large=1)).rowcount == 1
+    )
     assert connection.execute(delete(people).where(people.c.name == "y")).rowcount == 1
     assert connection.execute(select(func.count()).select_from(people)).scalar() == 5
 

@@ -210,7 +210,17 @@ PATTERNS = [
     *("a{,2}b", "^(a|é)*?$", r"\bé\b", "i", "k", "ß", "[^i]", r"(?a)\w\b", "(?a:k)", "(?-i:A)b"),
     *(r"[\]-]", "['%?]"),
 ]
-SUBJECTS = [None, "", *"aAéÉ٣\n\x1c\xa0\u0130\u0131\u212aẞ]'😀", "ab\n", "a\nb", "Ab", "éé", "x é.", "aaab"]
+SUBJECTS = [
+    None,
+    "",
+    *"aAéÉ٣\n\x1c\xa0\u0130\u0131\u212aẞ]'😀",
+    "ab\n",
+    "a\nb",
+    "Ab",
+    "éé",
+    "x é.",
+    "aaab",
+]
 
 
 @pytest.mark.parametrize("lookup", ["text__regex", "text__iregex"])

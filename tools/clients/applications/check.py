@@ -7,6 +7,7 @@ import contextlib
 import json
 import math
 import os
+import re
 import socket
 import subprocess
 import sys
@@ -202,7 +203,8 @@ def check_dlt(url):
     import dlt
 
     os.environ["RUNTIME__DLTHUB_TELEMETRY"] = "false"
-    destination = dlt.destinations.sqlalchemy(url.replace("?", "/main?", 1))
+    # It needs a host and a database before the query.
+    destination = dlt.destinations.sqlalchemy(re.sub(r"\?host=([^&]+)&", r"\1/main?", url))
     pipeline = dlt.pipeline("check", "pipelines", destination=destination, dataset_name="main")
     for rows in [{"n": 1}, {"n": 2}], [{"n": 3, "added": "a column"}]:
         pipeline.run(rows, table_name="item", write_disposition="append")

@@ -16,7 +16,10 @@ if "TEST_FILE" in os.environ:
     DATABASES["default"]["TEST"] = {"NAME": os.environ["TEST_FILE"]}
 
 INSTALLED_APPS = [
-    *(f"django.contrib.{name}" for name in ["admin", "auth", "contenttypes", "messages", "sessions"]),
+    *(
+        f"django.contrib.{name}"
+        for name in ["admin", "auth", "contenttypes", "messages", "sessions"]
+    ),
     "shop",
 ]
 MIDDLEWARE = [

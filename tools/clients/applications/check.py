@@ -7,6 +7,7 @@ import contextlib
 import json
 import math
 import os
+import re
 import socket
 import subprocess
 import sys
@@ -40,7 +41,7 @@ def running(*arguments, **options):
 
 
 def check_routes(url, paths, *command, **variables):
-    """Starts a server on the descriptor {fd}. Each of 150 notes is posted twice, and stored once."""
+    """Starts a server on descriptor {fd}. Each of 150 notes is posted twice, and stored once."""
     listener = socket.create_server(("127.0.0.1", 0))
     origin = f"http://127.0.0.1:{listener.getsockname()[1]}"
 
@@ -196,6 +197,41 @@ def check_peewee(url):
             Person.create(name="Bob")
             Person.create(name="Ada")
     assert [person.name for person in Person.select()] == ["Ada"]
+
+
+def check_dlt(url):
+    import dlt
+
+    os.environ["RUNTIME__DLTHUB_TELEMETRY"] = "false"
+    # It needs a host and a database before the query.
+    destination = dlt.destinations.sqlalchemy(re.sub(r"\?host=([^&]+)&", r"\1/main?", url))
+    pipeline = dlt.pipeline("check", "pipelines", destination=destination, dataset_name="main")
+    for rows in [{"n": 1}, {"n": 2}], [{"n": 3, "added": "a column"}]:
+        pipeline.run(rows, table_name="item", write_disposition="append")
+    rows = query(url, "SELECT n, added FROM item ORDER BY n")
+    assert rows == [(1, None), (2, None), (3, "a column")], rows
+
+
+PREFECT_FLOW = """
+from prefect import flow, task
+square = task(lambda number: number**2, name="square")
+squares = flow(lambda count: [square(number) for number in range(count)], name="squares")
+assert [squares(count) for count in (2, 3)] == [[0, 1], [0, 1, 4]]"""
+
+
+def check_prefect(url):
+    settings = {
+        "HOME": os.getcwd(),
+        "SERVER_DATABASE_CONNECTION_URL": url.replace("sqlite:", "sqlite+aiosqlite:"),
+        "SERVER_EPHEMERAL_ENABLED": "true",
+        "SERVER_EPHEMERAL_STARTUP_TIMEOUT_SECONDS": "300",
+        "SERVER_ANALYTICS_ENABLED": "false",
+        "LOGGING_LEVEL": "WARNING",
+    }
+    os.environ.update({f"PREFECT_{name}": value for name, value in settings.items()})
+    os.environ["DO_NOT_TRACK"] = "1"
+    subprocess.run([sys.executable, "-c", PREFECT_FLOW], check=True)
+    assert query(url, "SELECT state_type FROM flow_run") == [("COMPLETED",)] * 2
 
 
 def main(name, stockade_url):

@@ -78,7 +78,7 @@ export const checkStrictJson = (text: string, depthMax: number): StrictJson => {
       const next = text.charAt(offset);
       if (/[\]}]/.test(next) && text.slice(0, offset).trimEnd().endsWith(','))
         throw new Fault(line, `trailing comma before ${next}`);
-      if (open.length === 1 && top.size > 0 && !/[#/]/.test(next))
+      if (open.length === 1 && top.size > 0 && /[^#/]/.test(next))
         throw new Fault(line, 'unexpected text after the value');
       const name = next === '#' ? 'InvalidCommentToken' : printParseErrorCode(code);
       throw new Fault(line, reasons[name] ?? 'a number is invalid');

@@ -147,6 +147,7 @@ def overriding(db):
         CREATE TABLE person (name COLLATE NOCASE, mail);
         CREATE TABLE log (line);
         CREATE TABLE letter (mail);
+        CREATE TABLE tag (name CHECK (lower(name) = name));
         CREATE INDEX by_mail ON letter (lower(mail));
         CREATE VIEW IF NOT EXISTS lowered AS SELECT lower(mail) AS mail FROM person;
         CREATE TRIGGER noted AFTER DELETE ON person BEGIN
@@ -181,6 +182,7 @@ def test_sql_that_would_use_the_servers_function_for_a_registered_one_fails(
         "SELECT * FROM person ORDER BY name DESC",
         "DELETE FROM person",
         "INSERT INTO letter VALUES ('A')",
+        "INSERT INTO tag VALUES ('É')",
         "CREATE INDEX other ON log (lower(line))",
         "CREATE TABLE copy AS SELECT * FROM lowered",
     ]:

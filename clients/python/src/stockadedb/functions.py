@@ -107,8 +107,28 @@ def _uses_of(session: Session, statement: Statement) -> Iterator[Signature]:
     # The server explains no DDL.
     statement = statement.stored_query or statement
     if statement.changes_rows or statement.verb in ("SELECT", "VALUES", "WITH"):
-        for _, opcode, _, _, _, operand, *_ in session.program_of(statement):
+        program = session.program_of(statement)
+        for _, opcode, _, _, _, operand, *_ in program:
             yield from _uses_in_instruction(f"{opcode} {operand}")
+        pages = {str(page) for _, opcode, _, page, *_ in program if opcode == "OpenWrite"}
+        if pages and statement.verb != "DELETE":
+            yield from _uses_in_checks(session, pages)
+
+
+def _uses_in_checks(session: Session, root_pages: set[str]) -> Iterator[Signature]:
+    """A read-only connection, which may have explained the statement, leaves out each CHECK."""
+    tables = f"type = 'table' AND rootpage IN ({','.join(root_pages)})"
+    try:
+        rows = session.read_outside_transaction(f"SELECT sql FROM sqlite_schema WHERE {tables}")
+    except sqlite3.Error as error:
+        if not getattr(error, "sqlite_errorname", "").startswith("SQLITE_AUTH"):
+            raise
+        return
+    for (definition,) in rows:
+        words = Statement(definition).words
+        for at, word in enumerate(words):
+            if word == "CHECK":
+                yield from _uses_in_text(words[at : _arguments_at(words, at + 1)[1]])
 
 
 def _uses_in_instruction(instruction: str) -> Iterator[Signature]:

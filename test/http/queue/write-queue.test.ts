@@ -404,13 +404,13 @@ test('a text that failed halfway is not reported as unapplied', async (context) 
   assert.deepEqual([await rows(), failures[0]?.applied], [values('1'), 'unknown']);
 });
 
-test('a transaction with an oversized result is not repeated', async (context) => {
-  const { queue, rows } = await queueApiServer(context, {
+test('a write with an oversized result fails alone, and is reported as unapplied', async (context) => {
+  const { queue, failures, rows } = await queueApiServer(context, {
     batch: 2,
     timeoutMs: 60_000,
     transaction: true,
   });
   await queue('["INSERT INTO t SELECT count(*) FROM t RETURNING zeroblob(13000000)"]');
   await queue('["INSERT INTO t VALUES(7)"]', '&wait');
-  assert.equal(await rows(), values('0,7'));
+  assert.deepEqual([await rows(), failures.map(({ applied }) => applied)], [values('7'), ['no']]);
 });

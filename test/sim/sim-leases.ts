@@ -19,6 +19,8 @@ interface Holder {
   readonly lease: ReadLease;
   /** The view that the API server has, and then those in its pipe. */
   readonly views: View[];
+  /** The latest term in which the node has led. */
+  ledTerm: number;
 }
 
 const usualElectionTicks = 6;
@@ -97,11 +99,15 @@ export class SimLeases {
   #check(incarnation: Incarnation): void {
     const world = this.#worldOf();
     const { now } = world.queue;
-    const { views } = this.#holderOf(incarnation);
+    const holder = this.#holderOf(incarnation);
+    const { views } = holder;
+    const { id, raft } = incarnation.node;
+    if (raft.softState.role === 'leader') holder.ledTerm = raft.softState.term;
     while (views[1] !== undefined && views[1].arrivesAtMs <= now) views.shift();
     const entry = this.#acknowledged;
     if (entry === undefined || now < this.#uncheckedUntilMs) return;
-    const { id } = incarnation.node;
+    // A single voter can succeed itself at once. It has applied whatever it acknowledges.
+    if (entry.term === holder.ledTerm) return;
     for (const { term, leaseUntilMs, arrivesAtMs } of views) {
       if (term < entry.term && Math.max(now, arrivesAtMs) < leaseUntilMs)
         world.fail(`a default read at ${id} in term ${term} misses entry ${entry.index}`);
@@ -115,7 +121,7 @@ export class SimLeases {
     const { id: self, raft } = incarnation.node;
     const electionMs = this.electionTicksOf(self) * tickMs;
     const lease = new ReadLease({ self, raft, electionMs, nowMs: () => queue.now });
-    const holder = { lease, views: [] };
+    const holder = { lease, views: [], ledTerm: 0 };
     this.#holders.set(incarnation, holder);
     return holder;
   }

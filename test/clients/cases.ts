@@ -32,6 +32,8 @@ export interface Trial {
   readonly token: string;
   /** The deadline of each call. */
   readonly timeoutMs: number;
+  /** If it is given, the client must first open its sockets, with SQL that has `warmUpText`. */
+  readonly countSocketCalls?: () => number;
 }
 
 /** Resolves to `ok`, or to the code of the first error. It may then roll back, but need not. */
@@ -64,14 +66,20 @@ const token = 'token-of-the-cases';
 /** The first deadline of a case that `expires`. It doubles while the machine is too slow for it. */
 const shortMs = 300;
 
-/** Runs each case as a subtest, one at a time. */
-export const runCases = async (t: TestContext, perform: Perform): Promise<void> => {
+/** Runs each case as a subtest, one at a time. With `hasSocket`, a call begins on a socket. */
+export const runCases = async (
+  t: TestContext,
+  perform: Perform,
+  hasSocket = false,
+): Promise<void> => {
   const files = await Cluster.withoutNodes(1);
   t.after(() => files.remove());
   for (const row of table.cases) {
+    // A server that has served no call gets no handshake.
+    if (hasSocket && row.attempts.length === 0) continue;
     await t.test(row.name, async () => {
       let timeoutMs = row.expires ? shortMs : patientMs;
-      while (!(await tryCase(row, files, perform, timeoutMs))) timeoutMs *= 2;
+      while (!(await tryCase(row, files, perform, timeoutMs, hasSocket))) timeoutMs *= 2;
     });
   }
 };
@@ -82,15 +90,18 @@ const tryCase = async (
   files: Cluster,
   perform: Perform,
   timeoutMs: number,
+  hasSocket: boolean,
 ): Promise<boolean> => {
   using server = await ScriptedServer.start(files.directory, {
     ...(kind && { server: kind }),
+    hasSocket,
     hasPrelude: !isFirst,
     closesAtEnd: expires,
     replies: attempts.map(({ reply }) => table.errors[reply] ?? reply),
   });
   const ca = kind === 'of another CA' ? files.file.peerCa : files.file.ca;
-  const actual = await perform({ call, isFirst, url: server.url, ca, token, timeoutMs });
+  const socket = hasSocket && { countSocketCalls: () => server.socketCallCount };
+  const actual = await perform({ call, isFirst, url: server.url, ca, token, timeoutMs, ...socket });
   const leftMs = server.attempts.map(({ headers }) => Number(headers['stockade-timeout-ms']));
   const wasLate = attempts.length > 0 && !((leftMs[attempts.length - 1] ?? 0) > timeoutMs / 2);
   // A stall of the client shows only in the outcome. A wrong rule fails at every deadline.
@@ -98,6 +109,9 @@ const tryCase = async (
   if (isRushed && timeoutMs < 32 * shortMs) return false;
 
   const [first] = server.attempts;
+  // A client that stalls for seconds gives up its socket.
+  if (hasSocket && !first?.isOnSocket && server.slowestMs > 1000) return false;
+  assert.equal(first?.isOnSocket ?? false, hasSocket);
   assert.deepEqual(
     server.attempts.map(({ path, body, headers }) => ({
       path,

@@ -12,6 +12,7 @@ import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
+import { type WebSocket, WebSocketServer } from 'ws';
 
 /** How a node refuses a request as a whole. */
 export interface NodeError {
@@ -29,6 +30,8 @@ export interface Script {
     | 'of another CA'
     | 'of another host'
     | 'with endless probes';
+  /** It accepts sockets, and answers whatever has `warmUpText` apart from the script. */
+  readonly hasSocket: boolean;
   /** One pipeline precedes the call. It succeeds, and gets `mark-0`. */
   readonly hasPrelude: boolean;
   /** No connection is accepted after the last reply. */
@@ -40,6 +43,8 @@ export interface Script {
    * - `reset`, `hang`: no response.
    * - `cut`, `cut without a length`: a part of `ok`, and the end of the connection.
    * - `proxy STATUS`, `proxy STATUS in JSON`: a response that is not a node's.
+   *
+   * On a socket, the end of the connection is that of the socket.
    */
   readonly replies: readonly (NodeError | string)[];
 }
@@ -48,12 +53,21 @@ interface Received {
   readonly path: string | undefined;
   readonly headers: IncomingHttpHeaders;
   readonly body: string;
+  readonly isOnSocket: boolean;
 }
+
+type Respond = (reply: NodeError | string, pipeline: string, number: number | undefined) => void;
+
+/** In the SQL with which a client makes itself open its sockets. */
+export const warmUpText = 'warm-up';
 
 interface StreamRequest {
   readonly type: string;
   readonly batch?: { readonly steps: readonly unknown[] };
 }
+
+/** How a node of 1.7 answers the handshake. */
+export const noSocketResponse = 'HTTP/1.1 404 Not Found\r\ncontent-length: 0\r\n\r\n';
 
 /** Well above what the buffers of two sockets hold. */
 const probeBytesMax = 64 * 2 ** 20;
@@ -64,10 +78,12 @@ export class ScriptedServer implements Disposable {
   /** What the client has done wrong besides. */
   readonly faults: string[] = [];
   url = '';
+  socketCallCount = 0;
   /** The longest stall of this process, during which a deadline passes and no reply is sent. */
   slowestMs = 0;
   readonly #script: Script;
   readonly #server: Server;
+  readonly #sockets = new WebSocketServer({ noServer: true });
   readonly #ticker: NodeJS.Timeout;
   #preludeKey: unknown;
 
@@ -80,6 +96,11 @@ export class ScriptedServer implements Disposable {
         : createServer({ cert: read('https.crt'), key: read('https.key') });
     this.#server.on('request', (request, response) => {
       this.#serve(request, response).catch(() => response.destroy());
+    });
+    this.#server.on('upgrade', (request, raw, head) => {
+      if (!script.hasSocket) raw.on('error', () => undefined).end(noSocketResponse);
+      else
+        this.#sockets.handleUpgrade(request, raw, head, (one) => this.#serveSocket(one, request));
     });
     let tickMs = performance.now();
     this.#ticker = setInterval(() => {
@@ -101,29 +122,62 @@ export class ScriptedServer implements Disposable {
   [Symbol.dispose](): void {
     clearInterval(this.#ticker);
     this.#server.close().closeAllConnections();
+    for (const socket of this.#sockets.clients) socket.terminate();
   }
 
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const { server, hasPrelude, closesAtEnd, replies } = this.#script;
+    const { server, closesAtEnd } = this.#script;
     const { method, url: path, headers } = request;
     if (server?.startsWith('of another')) this.faults.push('an unverified server got a request');
     // A kept connection would outlive the server, and a request on it would count as sent.
     if (closesAtEnd) response.setHeader('connection', 'close');
     if (method === 'GET') return this.#serveProbe(request, response);
-    const body = await text(request);
+    this.#answer({ path, headers, body: await text(request), isOnSocket: false }, (...reply) =>
+      sendReply(response, ...reply),
+    );
+  }
+
+  /** Records each call as the request that it stands for. */
+  #serveSocket(socket: WebSocket, { headers: { authorization } }: IncomingMessage): void {
+    socket.on('error', () => undefined);
+    socket.on('message', (message: Buffer) => {
+      const [line = '', body = ''] = String(message).split('\n');
+      const { id, abandon, ...head } = JSON.parse(line);
+      if (abandon || socket.readyState !== socket.OPEN) return;
+      this.socketCallCount += 1;
+      const headers = {
+        authorization,
+        'idempotency-key': head.key,
+        'stockade-attempt': String(head.attempt),
+        'stockade-timeout-ms': String(head.timeout_ms),
+        'stockade-mark': head.mark,
+        'stockade-repeat': head.repeat === true ? '1' : undefined,
+      };
+      const received = { path: '/v3/repeatable', headers, body, isOnSocket: true };
+      this.#answer(received, (reply, ...rest) => {
+        sendOnSocket(socket, id, reply, ...rest);
+        if (!this.#server.listening && reply !== 'hang') socket.close();
+      });
+    });
+  }
+
+  #answer(received: Received, respond: Respond): void {
+    const { hasPrelude, closesAtEnd, replies } = this.#script;
+    const { body, headers } = received;
     const key = headers['idempotency-key'];
+    if (body.includes(warmUpText)) return respond('ok', body, undefined);
     if (hasPrelude && this.#preludeKey === undefined) {
       this.#preludeKey = key;
-      return sendReply(response, 'ok', body, 0);
+      return respond('ok', body, 0);
     }
     if (key === this.#preludeKey) this.faults.push('two calls share a key');
     const isOver = this.attempts.length >= replies.length;
     const isOtherCall = key !== this.attempts[0]?.headers['idempotency-key'];
     if (isOver && isOtherCall && !body.includes('INSERT') && !body.includes('COMMIT'))
-      return sendReply(response, 'ok', body, 0);
-    const number = this.attempts.push({ path, headers, body });
+      return respond('ok', body, 0);
+    const number = this.attempts.push(received);
     if (closesAtEnd && number === replies.length) this.#server.close();
-    return sendReply(response, replies[number - 1] ?? 'proxy 400', body, number);
+    respond(replies[number - 1] ?? 'proxy 400', body, number);
   }
 
   async #serveProbe({ headers }: IncomingMessage, response: ServerResponse): Promise<void> {
@@ -140,37 +194,50 @@ export class ScriptedServer implements Disposable {
   }
 }
 
-const sendReply = (
-  response: ServerResponse,
-  reply: NodeError | string,
-  pipeline: string,
-  number: number,
-): void => {
-  const headers = { 'content-type': 'application/json', 'stockade-mark': `mark-${number}` };
+/** The whole response, of which some replies send less. */
+const responseOf = (reply: NodeError | string, pipeline: string, number: number | undefined) => {
+  const mark = number === undefined ? undefined : `mark-${number}`;
   if (typeof reply !== 'string') {
     const { status, ...fields } = reply;
     const message = 'The script says so';
     const error = `${reply.code}: ${message}`;
-    response.writeHead(status, headers).end(JSON.stringify({ message, error, ...fields }));
-    return;
+    return { status, mark, body: JSON.stringify({ message, error, ...fields }) };
   }
   const [, status, isJson] = /^proxy (\d+)( in JSON)?$/.exec(reply) ?? [];
-  const success = successOf(pipeline, reply !== 'ok without a baton');
-  // The part ends as the whole does, so only parsing shows that something is missing.
-  const part = success.slice(0, success.indexOf('}') + 1);
-  if (status !== undefined) {
-    const page = isJson ? '{"code":"down","error":"down","message":"down"}' : '<p>Down</p>';
-    response.writeHead(Number(status), { location: '/elsewhere' }).end(page);
-  } else if (reply === 'reset') {
+  if (status === undefined)
+    return { status: 200, mark, body: successOf(pipeline, reply !== 'ok without a baton') };
+  const page = isJson ? '{"code":"down","error":"down","message":"down"}' : '<p>Down</p>';
+  return { status: Number(status), mark: undefined, body: page };
+};
+
+/** It ends as the whole does, so only parsing shows that something is missing. */
+const partOf = (body: string): string => body.slice(0, body.indexOf('}') + 1);
+
+const sendReply = (response: ServerResponse, ...[reply, ...rest]: Parameters<Respond>): void => {
+  const { status, mark, body } = responseOf(reply, ...rest);
+  const headers =
+    mark === undefined
+      ? { location: '/elsewhere' }
+      : { 'content-type': 'application/json', 'stockade-mark': mark };
+  if (reply === 'reset') {
     response.destroy();
   } else if (reply === 'cut') {
-    response.writeHead(200, { ...headers, 'content-length': success.length });
-    response.write(part, () => response.destroy());
+    response.writeHead(200, { ...headers, 'content-length': body.length });
+    response.write(partOf(body), () => response.destroy());
   } else if (reply === 'cut without a length') {
-    response.socket?.end(`HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n${part}`);
+    response.socket?.end(`HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n${partOf(body)}`);
   } else if (reply !== 'hang') {
-    response.writeHead(200, headers).end(success);
+    response.writeHead(status, headers).end(body);
   }
+};
+
+const sendOnSocket = (socket: WebSocket, id: number, ...[reply, ...rest]: Parameters<Respond>) => {
+  const { body, ...head } = responseOf(reply, ...rest);
+  const part = `{"id":${id}}\n${partOf(body)}`;
+  if (reply === 'reset') socket.terminate();
+  else if (reply === 'cut') socket.send(part, () => socket.terminate());
+  else if (reply === 'cut without a length') socket.send(part, () => socket.close(1001));
+  else if (reply !== 'hang') socket.send(`${JSON.stringify({ id, ...head })}\n${body}`);
 };
 
 /** The body of a response in which every statement has succeeded, without rows. */
@@ -187,5 +254,6 @@ const successOf = (pipeline: string, keepsStream: boolean): string => {
     return { type: 'ok', response: { type, ...fields } };
   });
   const isOpen = keepsStream && requests.at(-1)?.type !== 'close';
-  return JSON.stringify({ results, baton: isOpen ? 'r~baton' : null, base_url: null });
+  const baton = pipeline.includes(warmUpText) ? `r~${warmUpText}` : 'r~baton';
+  return JSON.stringify({ results, baton: isOpen ? baton : null, base_url: null });
 };

@@ -54,6 +54,10 @@ for (const name of ['libsql', 'drizzle', 'kysely', 'prisma']) {
   });
 }
 
+test('each ORM does the same with both functions of our client, on sockets and over HTTPS', async () => {
+  await node(clients, 'own.mjs');
+});
+
 test('each ORM does the same as a user with a list of tables, after another user has migrated', async () => {
   const tables = ['item', 'pet', 'Book', 'Author'];
   const migrated = [...tables, 'kysely_migration', 'kysely_migration_lock'];
@@ -79,7 +83,7 @@ test("the guide's application runs from a .env file, and drizzle-kit rebuilds a 
   cpSync(example, copy, { recursive: true, filter: (path) => !path.endsWith('node_modules') });
   // Node.js also looks in the node_modules of the directory above.
   symlinkSync(join(example, 'node_modules'), join(copy, '../node_modules'));
-  packClient(join(copy, 'node_modules/stockadedb-client'), copy);
+  await packClient(join(copy, 'node_modules/stockadedb-client'), copy);
   const variables = ['DATABASE_URLS', 'DATABASE_TOKEN', 'DATABASE_CA'];
   writeFileSync(join(copy, '.env'), variables.map((name) => `${name}=${env[name]}\n`).join(''));
   const withOnlyFile = (...args: readonly string[]) =>

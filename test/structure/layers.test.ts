@@ -251,12 +251,12 @@ test('a cycle through type and dynamic imports is reported, a shared import is n
   assert.deepEqual(cycles, ['src/a.ts -> src/b.ts -> certs-tool/c.ts -> src/a.ts']);
 });
 
-test('the JavaScript client imports only Node.js and its own files, without a cycle', () => {
+test('the JavaScript client imports only Node.js, ws and its own files, without a cycle', () => {
   const client = sourceFiles(['clients/javascript/src']);
   const modules = client.flatMap(({ text }) => importsOf(text).map(({ module }) => module));
   assert.ok(modules.includes('node:https'));
   assert.deepEqual(
-    modules.filter((module) => !/^(?:node:.+|\.\/[\w-]+\.ts)$/.test(module)),
+    modules.filter((module) => !/^(?:node:.+|ws|\.\/[\w-]+\.ts)$/.test(module)),
     [],
   );
   assert.deepEqual(findCycles(client), []);

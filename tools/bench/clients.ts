@@ -1,13 +1,13 @@
-// Measures a bare client, ours for JavaScript and Python, and `@libsql/client` alone, beside
-// another commit and PostgreSQL. Each has a process of its own, which gets its jobs as lines of
-// JSON. They take short turns, so that a machine whose speed drifts affects all of them alike.
+// Measures our clients, a bare one, and `@libsql/client` alone, beside another commit and
+// PostgreSQL. Each has a process of its own, which gets its jobs as lines of JSON. They take short
+// turns, so that a machine whose speed drifts affects all of them alike.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { installPython, python, run } from '#test/clients/python/python.ts';
-import { clients, install } from '#test/orms/install.ts';
+import { clients, installWithPrisma } from '#test/orms/install.ts';
 import { type Build, medianRatio } from './application.ts';
 import { type BenchCluster, servers } from './clusters.ts';
 import { cpuMicrosecondsByKind, cpuMicrosecondsOf } from './process-tree.ts';
@@ -35,6 +35,8 @@ interface Job {
   readonly workload: string;
   /** How many calls are in progress at once. */
   readonly loops?: number;
+  /** The clients of rates.mjs that run it, if not all do. */
+  readonly clients?: readonly string[];
 }
 
 /** The elapsed time and the application's CPU time, divided by the number of calls. */
@@ -48,10 +50,12 @@ interface Run {
 
 interface Subject {
   readonly name: string;
+  /** Its name in rates.mjs. */
+  readonly client: string | undefined;
   readonly measure: (job: Job, seconds: number) => Promise<Run>;
 }
 
-/** Of one subject, for one call. `ratio` says how many times as fast the first subject is. */
+/** Of one subject, for one call. `ratio` says how many times as fast it is as the first. */
 interface Figures extends Omit<Run, 'count'> {
   readonly ratio: number;
 }
@@ -59,18 +63,11 @@ interface Figures extends Omit<Run, 'count'> {
 interface Comparison {
   readonly language: string;
   readonly subjects: readonly string[];
-  readonly rows: AsyncIterable<{ readonly name: string; readonly figures: readonly Figures[] }>;
+  readonly rows: AsyncIterable<{
+    readonly name: string;
+    readonly figures: readonly (Figures | undefined)[];
+  }>;
 }
-
-const javascriptJobs: readonly Job[] = [
-  { name: 'A read by key', workload: 'read' },
-  { name: 'A read by key, 16 at once', workload: 'read', loops: 16 },
-  { name: 'A transaction of three statements, 8 at once', workload: 'transaction', loops: 8 },
-  { name: 'An insert', workload: 'insert' },
-  { name: 'An insert, 64 at once', workload: 'insert', loops: 64 },
-  { name: '`db.batch()` of 10,000 inserts', workload: 'db.batch' },
-  { name: '`tx.batch()` of 10,000 inserts', workload: 'tx.batch' },
-];
 
 const statementJobs: readonly Job[] = [
   { name: 'A read by key, 16 at once', workload: 'read', loops: 16 },
@@ -79,6 +76,20 @@ const statementJobs: readonly Job[] = [
   { name: 'An insert', workload: 'insert' },
   { name: 'A TPC-B transaction', workload: 'tpcb' },
   { name: 'A TPC-B transaction, 8 at once', workload: 'tpcb', loops: 8 },
+];
+
+const ownClients = ['connection', 'createClient'];
+const javascriptJobs: readonly Job[] = [
+  ...statementJobs,
+  { name: 'A result of 100,000 rows', workload: 'result', clients: [...ownClients, 'postgres'] },
+  ...[
+    { name: '`db.batch()` of 10,000 inserts', workload: 'db.batch' },
+    { name: '`tx.batch()` of 10,000 inserts', workload: 'tx.batch' },
+    { name: 'A page through Drizzle', workload: 'drizzle' },
+    { name: 'A page through Kysely', workload: 'kysely' },
+    { name: 'A page through Prisma', workload: 'prisma' },
+    { name: 'A read after a pause of 5 s', workload: 'rare' },
+  ].map((job) => ({ ...job, clients: ownClients })),
 ];
 
 const pythonJobs: readonly Job[] = [
@@ -91,21 +102,20 @@ const pythonJobs: readonly Job[] = [
 
 const psycopg = 'psycopg[binary]==3.3.11';
 
-/** Yields a table for each client. The first of `deployments` is compared with the others. */
+/** Yields a table for each client. Its subjects are compared with the first of `deployments`. */
 export async function* compareClients(
   deployments: readonly Deployment[],
   options: ClientOptions,
 ): AsyncGenerator<Comparison> {
   for (const [language, allJobs, startSubjects] of [
-    ['Bare client', statementJobs, startBare],
+    ['JavaScript', javascriptJobs, startJavascript],
     ['Stock client over HTTPS', statementJobs, startStock('https')],
     ['Stock client over wss', statementJobs, startStock('wss')],
-    ['JavaScript', javascriptJobs, startJavascript],
     ['Python', pythonJobs, startPython],
   ] as const) {
     const jobs = allJobs.filter(({ name }) => `${language}: ${name}`.match(options.only));
     if (jobs.length === 0) continue;
-    if (language !== 'Python') await install(clients);
+    if (language !== 'Python') await installWithPrisma();
     const subjects = await startSubjects(deployments, options);
     const names = subjects.map(({ name }) => name);
     yield { language, subjects: names, rows: measureJobs(subjects, jobs, options) };
@@ -119,29 +129,24 @@ const startAtLeader = async (name: string, client: string, scheme: string, one: 
   return startSubject(name, [...rates, client, url], one);
 };
 
-const startConnections = (deployments: readonly Deployment[]): Promise<Subject[]> =>
-  Promise.all(
-    deployments.map((one) =>
-      startSubject(`\`connection()\` of ${one.build.name}`, [...rates, 'connection'], one),
-    ),
-  );
-
-// Each client replaces the tables, so those of one cluster start one after another.
-const startBare = async (deployments: readonly Deployment[], { postgres }: ClientOptions) => [
-  await startAtLeader('Bare client', 'bare', 'wss', deployments[0] ?? assert.fail()),
-  ...(await startConnections(deployments.slice(-1))),
-  ...(postgres === undefined
-    ? []
-    : [await startSubject('PostgreSQL', [...rates, 'postgres'], postgres)]),
-];
-
 const startStock = (scheme: string) => (deployments: readonly Deployment[]) =>
   Promise.all(deployments.map((one) => startAtLeader(one.build.name, 'stock', scheme, one)));
 
-const startJavascript = async (deployments: readonly Deployment[]): Promise<Subject[]> => [
-  ...(await startConnections(deployments)),
-  await startAtLeader('`@libsql/client` alone', 'stock', 'https', deployments[0] ?? assert.fail()),
-];
+// Each client replaces the tables, so those of one cluster start one after another.
+const startJavascript = async (deployments: readonly Deployment[], { postgres }: ClientOptions) => {
+  const own = deployments.at(-1) ?? assert.fail();
+  const connections = deployments.map((one) =>
+    startSubject(`\`connection()\` of ${one.build.name}`, [...rates, 'connection'], one),
+  );
+  return [
+    ...(await Promise.all(connections)),
+    await startSubject('`createClient`', [...rates, 'createClient'], own),
+    await startAtLeader('Bare client', 'bare', 'wss', own),
+    ...(postgres === undefined
+      ? []
+      : [await startSubject('PostgreSQL', [...rates, 'postgres'], postgres)]),
+  ];
+};
 
 const startPython = async (deployments: readonly Deployment[], { postgres }: ClientOptions) => {
   await installPython();
@@ -187,7 +192,7 @@ const startSubject = async (
     const serverMicroseconds = serverTimes().map((time, at) => time - (before[at] ?? 0));
     return { ...result, serverMicroseconds };
   };
-  return { name, measure };
+  return { name, client: args[1], measure };
 };
 
 /** Returns a function that reads the totals for `Run.serverMicroseconds`. */
@@ -207,6 +212,9 @@ const serverTimesPerCall = (runs: readonly Run[]): readonly number[] => {
   );
 };
 
+const takesPart = ({ client = '' }: Subject, job: Job): boolean =>
+  job.clients?.includes(client) ?? true;
+
 /** Yields the figures of each job, in the order of `subjects`. */
 async function* measureJobs(
   subjects: readonly Subject[],
@@ -216,21 +224,25 @@ async function* measureJobs(
   // Of the jobs of a workload, that with the most calls at once warms up fastest.
   const busiest = jobs.toSorted((left, right) => (left.loops ?? 1) - (right.loops ?? 1));
   for (const job of new Map(busiest.map((one) => [one.workload, one])).values())
-    for (const subject of subjects) await subject.measure(job, warmUp);
+    for (const subject of subjects) if (takesPart(subject, job)) await subject.measure(job, warmUp);
   for (const job of jobs) {
     const cells = subjects.map((subject) => ({ subject, runs: [] as Run[] }));
     for (let round = 0; round < rounds; round++) {
       // A run pays for what the previous one left, such as a checkpoint, so the order alternates.
       for (const { subject, runs } of round % 2 === 0 ? cells.toReversed() : cells)
-        runs.push(await subject.measure(job, seconds));
+        if (takesPart(subject, job)) runs.push(await subject.measure(job, seconds));
     }
     const timesOf = (runs: readonly Run[] = []) => runs.map(({ ms }) => ms);
-    const figures = cells.map(({ runs }) => ({
-      ms: median(timesOf(runs)),
-      cpuMs: median(runs.map(({ cpuMs }) => cpuMs)),
-      serverMicroseconds: serverTimesPerCall(runs),
-      ratio: medianRatio(timesOf(runs), timesOf(cells[0]?.runs)),
-    }));
+    const figures = cells.map(({ runs }) =>
+      runs.length === 0
+        ? undefined
+        : {
+            ms: median(timesOf(runs)),
+            cpuMs: median(runs.map(({ cpuMs }) => cpuMs)),
+            serverMicroseconds: serverTimesPerCall(runs),
+            ratio: medianRatio(timesOf(cells[0]?.runs), timesOf(runs)),
+          },
+    );
     yield { name: job.name, figures };
   }
 }

@@ -379,7 +379,7 @@ const users = async ({ seconds, only }: Pick<Options, 'seconds' | 'only'>): Prom
 
 const client = async (options: ClientOptions & Pick<Options, 'commit'>): Promise<void> => {
   const deployments: Deployment[] = [];
-  for (const commit of new Set([undefined, options.commit])) {
+  for (const commit of new Set([options.commit, undefined])) {
     const build = await namedBuild(commit);
     const name = `cluster-${deployments.length}`;
     const cluster = await startNodes(3, build.programs, name);
@@ -387,17 +387,18 @@ const client = async (options: ClientOptions & Pick<Options, 'commit'>): Promise
   }
   const time = (ms: number) => (ms < 100 ? ms.toPrecision(3) : ms);
   for await (const { language, subjects, rows } of compareClients(deployments, options)) {
-    const headings = subjects.slice(1).flatMap((name) => [`${name} (ms)`, 'Times as long']);
-    printHeadings(language, 'Time (ms)', "Client's CPU (ms)", ...headings);
+    const headings = subjects.flatMap((name) => [`${name} (ms)`, 'Times as fast']);
+    printHeadings(language, ...headings.toSpliced(1, 1));
     const cpuRows: (string | number)[][] = [];
     for await (const { name, figures } of rows) {
-      const cells = figures.flatMap((one, at) => [
-        time(one.ms),
-        at === 0 ? time(one.cpuMs) : one.ratio.toFixed(2),
-      ]);
-      printRow(name, ...cells);
-      for (const [at, { cpuMs, serverMicroseconds: server }] of figures.entries())
-        if (server.length > 0) cpuRows.push([`${name}: ${subjects[at]}`, 1000 * cpuMs, ...server]);
+      const cells = figures.flatMap((one) =>
+        one ? [time(one.ms), one.ratio.toFixed(2)] : ['-', '-'],
+      );
+      printRow(name, ...cells.toSpliced(1, 1));
+      for (const [at, one] of figures.entries()) {
+        if (one === undefined || one.serverMicroseconds.length === 0) continue;
+        cpuRows.push([`${name}: ${subjects[at]}`, 1000 * one.cpuMs, ...one.serverMicroseconds]);
+      }
     }
     printHeadings('CPU time of a call (µs)', 'client', ...processKinds, 'followers');
     for (const cells of cpuRows) printRow(...cells);
@@ -442,7 +443,7 @@ program
   .action(application);
 program
   .command('client')
-  .description('the time of a call with a bare client, the stock one and ours, on three nodes')
+  .description('the time of a call with our clients, a bare one and the stock one, on three nodes')
   .option('--commit <commit>', "compare with this commit's clients and nodes")
   .option(
     '--postgres <url>',

@@ -34,7 +34,7 @@ const testOfGuide = (): string => {
       nock('https://example.com').get('/').reply(200, 'mocked');
       ${application.replace(imports, '')}
       expect(await (await fetch('https://example.com')).text()).toBe('mocked');
-      expect((await db.execute('SELECT text FROM note')).rows[0].text).toBe('hello');
+      expect((await client.execute('SELECT text FROM note')).rows[0].text).toBe('hello');
     }, 60_000);`;
 };
 

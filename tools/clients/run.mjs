@@ -366,7 +366,7 @@ const checkJavaScript = async () => {
 
 /** Our own client, from its tarball, in an empty project for each runtime and tool. */
 const checkOwnClient = async () => {
-  const tarball = packClient(mkdtempSync(join(directory, 'package-')), directory);
+  const tarball = await packClient(mkdtempSync(join(directory, 'package-')), directory);
   const subjects = /** @type {const} */ ([
     'node-20',
     'node-22',

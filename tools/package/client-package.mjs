@@ -1,31 +1,63 @@
-// The JavaScript client's package, which applications install as a dependency.
+// The JavaScript client's package, which applications install as a dependency. It has `ws` inside.
 import { execFileSync } from 'node:child_process';
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
+import { isBuiltin } from 'node:module';
 import { join } from 'node:path';
+import { build } from 'esbuild';
 import { root } from '../launcher/find-node.mjs';
 
 const sources = join(root, 'clients', 'javascript');
 
-/** The compiler's options for each directory in `dist`. Jest loads only CommonJS by default. */
-const formats = {
-  esm: [],
-  cjs: '--module commonjs --moduleResolution bundler --verbatimModuleSyntax false'.split(' '),
+/**
+ * Turns each `require` of a module of Node.js into an import. An ES module has no `require`, and
+ * one from `createRequire` would break when an application bundles the package as CommonJS.
+ *
+ * @type {import('esbuild').Plugin}
+ */
+const importedBuiltins = {
+  name: 'imported-builtins',
+  setup: (bundler) => {
+    bundler.onResolve({ filter: /^\w+$/ }, ({ path, kind }) =>
+      kind === 'require-call' && isBuiltin(path) ? { path, namespace: 'builtin' } : undefined,
+    );
+    bundler.onLoad({ filter: /./, namespace: 'builtin' }, ({ path }) => ({
+      contents: `import builtin from 'node:${path}'; module.exports = builtin;`,
+    }));
+  },
 };
 
 /**
- * Compiles the client in `directory`, and packs it. Returns the path of the file in `output`.
+ * Compiles the client in `directory`, and packs it. Resolves to the path of the file in `output`.
  *
  * @param {string} directory
  * @param {string} output
  */
-export const packClient = (directory, output) => {
-  const tsc = join(root, 'node_modules', '.bin', 'tsc');
-  for (const [name, options] of Object.entries(formats)) {
-    const args = ['--project', sources, '--outDir', join(directory, 'dist', name), ...options];
-    execFileSync(tsc, args, { stdio: ['ignore', 2, 2] });
+export const packClient = async (directory, output) => {
+  const dist = join(directory, 'dist');
+  const args = ['--project', sources, '--outDir', join(dist, 'esm')];
+  execFileSync(join(root, 'node_modules', '.bin', 'tsc'), args, { stdio: ['ignore', 2, 2] });
+  cpSync(join(dist, 'esm'), join(dist, 'cjs'), { recursive: true });
+  // Jest loads only CommonJS by default.
+  for (const format of /** @type {const} */ (['esm', 'cjs'])) {
+    await build({
+      absWorkingDir: root,
+      entryPoints: [join(sources, 'src', 'index.ts')],
+      outfile: join(dist, format, 'index.js'),
+      bundle: true,
+      format,
+      platform: 'node',
+      target: 'node20',
+      // Without these, ws would look for native modules.
+      define: {
+        'process.env.WS_NO_BUFFER_UTIL': 'true',
+        'process.env.WS_NO_UTF_8_VALIDATE': 'true',
+      },
+      plugins: format === 'esm' ? [importedBuiltins] : [],
+    });
   }
-  writeFileSync(join(directory, 'dist', 'cjs', 'package.json'), '{ "type": "commonjs" }\n');
+  writeFileSync(join(dist, 'cjs', 'package.json'), '{ "type": "commonjs" }\n');
   cpSync(join(root, 'LICENSE'), join(directory, 'LICENSE'));
+  cpSync(join(root, 'node_modules', 'ws', 'LICENSE'), join(directory, 'licenses', 'ws', 'LICENSE'));
   cpSync(join(sources, 'README.md'), join(directory, 'README.md'));
   const { private: _, ...manifest } = JSON.parse(
     readFileSync(join(sources, 'package.json'), 'utf8'),

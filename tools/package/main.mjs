@@ -53,7 +53,7 @@ const packServers = async (servers) => {
 
 try {
   if (selected.includes('client'))
-    process.stdout.write(`${packClient(join(staging, 'client'), output)}\n`);
+    process.stdout.write(`${await packClient(join(staging, 'client'), output)}\n`);
   if (selected.includes('python')) process.stdout.write(`${packWheel(output)}\n`);
   const servers = selected.filter((target) => target !== 'client' && target !== 'python');
   if (servers.length > 0) await packServers(servers);

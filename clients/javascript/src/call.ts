@@ -3,10 +3,18 @@
 // All attempts have the same key, so the cluster applies a write once, and answers a repeat with
 // the first result. One rule keeps the errors true: once an attempt may have changed data, only the
 // cluster's own record of that attempt settles the call. No refusal of a later attempt does.
+// The rule is the same on a socket and over HTTPS, and each attempt may take either.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Credential } from './credentials.ts';
-import type { Endpoint, HttpRequest, Loss, Reply } from './endpoint.ts';
+import {
+  connectMsMax,
+  type Endpoint,
+  type Exchange,
+  type Loss,
+  type Reply,
+  requestOf,
+} from './endpoint.ts';
 import {
   type CallError,
   type Failure,
@@ -17,8 +25,10 @@ import {
   transactionClosed,
 } from './failure.ts';
 import { isReady, type Target } from './leader-finder.ts';
-import { type Pipeline, type Results, resultsFrom } from './pipeline.ts';
+import { type Pipeline, type Purpose, type Results, resultsFrom } from './pipeline.ts';
 import type { Session } from './session.ts';
+import type { CallSocket } from './socket.ts';
+import type { Role } from './sockets.ts';
 import { Stopwatch, within } from './time.ts';
 
 /** No repeat begins later than this after the first failure. */
@@ -29,8 +39,6 @@ const [pauseMsMin, pauseMsMax] = [25, 500];
 const lateMs = 1000;
 /** A write does not begin in the last fifth of its time, or at most this long before its end. */
 const lastStartMsMax = 500;
-/** For TCP and TLS together. */
-const connectMsMax = 10_000;
 
 /**
  * - `none`: no attempt has had an effect
@@ -45,6 +53,14 @@ const noTurn: CallError = { code: 'UNREACHABLE', message: 'it waited for other c
 const noToken: CallError = { code: 'UNREACHABLE', message: 'it waited for the token function' };
 const dropped: CallError = { code: 'TRANSACTION_CLOSED', message: 'the node has dropped it' };
 
+/** The socket that a call may take. The end of a transaction stays where its steps were. */
+const roles: Readonly<Partial<Record<Purpose, Role>>> = {
+  read: 'shared',
+  write: 'shared',
+  begin: 'transaction',
+  step: 'transaction',
+};
+
 export class Call {
   readonly #session: Session;
   readonly #pipeline: Pipeline;
@@ -58,6 +74,11 @@ export class Call {
   #attemptCount = 0;
   /** Keys and transactions belong to a user, so nothing that may have begun changes its login. */
   #owner: Credential | undefined;
+  /** The socket that this call's transaction holds. */
+  #held: CallSocket | undefined;
+  /** Undefined if the call must not take a socket. */
+  #role: Role | undefined;
+  #wasOverHttps = false;
 
   /** The deadline is `timeoutMs` from now. */
   constructor(session: Session, pipeline: Pipeline, timeoutMs: number) {
@@ -66,13 +87,29 @@ export class Call {
     this.#timeoutMs = timeoutMs;
     this.#key = session.nextKey();
     this.#needsMark = pipeline.purpose === 'write';
-    if (pipeline.baton !== undefined) this.#owner = session.ownerOf(pipeline.baton);
+    this.#role = roles[pipeline.purpose];
+    const owner = pipeline.baton === undefined ? undefined : session.takeOwner(pipeline.baton);
+    this.#owner = owner?.credential;
+    this.#held = owner?.socket;
   }
 
   /** Ends by the deadline. Rejects only as the token function does, before anything has run. */
   async run(): Promise<Outcome> {
+    try {
+      return await this.#runAttempts();
+    } finally {
+      // Without results, only the end of the socket makes sure that its transaction is over.
+      this.#held?.close();
+      const { purpose, baton } = this.#pipeline;
+      // The rollback needs the login too.
+      if (purpose === 'step' && baton !== undefined && this.#owner !== undefined)
+        this.#session.noteOwner(baton, { credential: this.#owner, socket: undefined });
+    }
+  }
+
+  async #runAttempts(): Promise<Outcome> {
     const { finder, credentials, report } = this.#session;
-    let target = await this.#inTime(finder.current());
+    let target = this.#heldTarget ?? (await this.#inTime(finder.current()));
     let last = noTurn;
     let sinceFailure: Stopwatch | undefined;
     for (let pauseMs = pauseMsMin; target !== undefined; pauseMs *= 2) {
@@ -83,7 +120,7 @@ export class Call {
       if (credential === undefined) return this.#afterTimeout(last === noTurn ? noToken : last);
       if (this.#isTooLateToBegin) break;
       const result = await this.#attempt(target, credential);
-      if ('results' in result) return this.#afterResults(result, credential);
+      if ('results' in result) return this.#afterResults(result, target.endpoint, credential);
       if (!result.isTemporary) return this.#afterRefusal(result);
       last = result;
       sinceFailure ??= new Stopwatch();
@@ -100,10 +137,15 @@ export class Call {
       // Chance keeps the clients of a cluster from all returning at the same moment.
       pauseMs = Math.min(pauseMs, pauseMsMax);
       await sleep(Math.max(0, Math.min(pauseMs * (1 - Math.random() / 2), this.#remainingMs)));
-      target = await this.#inTime(finder.find(pauseMs / 2));
+      target = this.#heldTarget ?? (await this.#inTime(finder.find(pauseMs / 2)));
       if (sinceFailure.elapsedMs > repeatMsMax) break;
     }
     return this.#afterTimeout(last);
+  }
+
+  /** A transaction stays on its socket, whoever leads. Anywhere else, a step rolls it back. */
+  get #heldTarget(): Target | undefined {
+    return this.#held?.isOpen ? { endpoint: this.#held.endpoint, state: 'follower' } : undefined;
   }
 
   get #remainingMs(): number {
@@ -139,28 +181,44 @@ export class Call {
     if (failure.mayHaveRun) {
       this.#doubt = this.#doubtAfterAttempt();
       this.#owner = credential;
+      // The socket may be why, as when the request exceeds the limit of a node or a proxy.
+      if (!this.#wasOverHttps) this.#role = undefined;
+    }
+    if (failure.mayHaveRun || this.#pipeline.baton === undefined) {
+      this.#held?.close();
+      this.#held = undefined;
     }
     return failure;
   }
 
-  async #send(endpoint: Endpoint, { token, tls }: Credential): Promise<Reply | Loss> {
+  async #send(endpoint: Endpoint, credential: Credential): Promise<Reply | Loss> {
     const isRepeat = this.#doubt !== 'none';
     // A repeat needs a mark from before the attempt that it repeats.
     if (!isRepeat && this.#needsMark) this.#mark = this.#session.recentMark;
     this.#attemptCount += 1;
-    const headers: Record<string, string> = {
-      'content-type': 'application/json',
-      'idempotency-key': this.#key,
-      'stockade-attempt': String(this.#attemptCount),
-      'stockade-timeout-ms': String(Math.max(1, Math.floor(this.#remainingMs))),
+    const attempt = {
+      key: this.#key,
+      number: this.#attemptCount,
+      timeoutMs: Math.max(1, Math.floor(this.#remainingMs)),
+      mark: this.#mark,
+      isRepeat,
+      body: this.#pipeline.body,
     };
-    if (token !== undefined) headers['authorization'] = `Bearer ${token}`;
-    if (this.#mark !== undefined) headers['stockade-mark'] = this.#mark;
-    if (isRepeat) headers['stockade-repeat'] = '1';
-    const { body } = this.#pipeline;
-    const result = await this.#exchange(endpoint, { path: '/v3/repeatable', tls, headers, body });
+    const socket = this.#socketAt(endpoint, credential);
+    this.#wasOverHttps = socket === undefined;
+    const exchange = socket?.send(attempt) ?? endpoint.send(requestOf(attempt, credential));
+    const result = await this.#wait(endpoint, exchange);
     if (result.kind === 'reply') this.#session.noteMark(result);
     return result;
+  }
+
+  #socketAt(endpoint: Endpoint, credential: Credential): CallSocket | undefined {
+    if (this.#held !== undefined) return this.#held.isOpen ? this.#held : undefined;
+    const role = this.#role;
+    const socket =
+      role && this.#session.sockets.take(role, endpoint, credential, this.#pipeline.body);
+    if (role === 'transaction') this.#held = socket;
+    return socket;
   }
 
   /** The route commits a transaction only with `close`, and other writes only with a mark. */
@@ -174,8 +232,7 @@ export class Call {
    * Waits for the response. A migration may take a minute, and a node may hang for good, and no
    * timeout suits both. So a request is abandoned only when it is late and another node is better.
    */
-  async #exchange(endpoint: Endpoint, request: HttpRequest): Promise<Reply | Loss> {
-    const exchange = endpoint.send(request);
+  async #wait(endpoint: Endpoint, exchange: Exchange): Promise<Reply | Loss> {
     const age = new Stopwatch();
     for (;;) {
       const result = await within(Math.min(lateMs, this.#remainingMs), exchange.result);
@@ -183,6 +240,9 @@ export class Call {
       if (this.#remainingMs <= 0) return exchange.abandon(`no response in ${this.#timeoutMs} ms`);
       if (!exchange.wasSent && age.elapsedMs > connectMsMax)
         return exchange.abandon(`no connection in ${connectMsMax} ms`);
+      // No other node could run the step.
+      if (this.#pipeline.purpose === 'step' && this.#held?.isOpen && this.#held.isResponsive)
+        continue;
       const search = this.#session.finder.find(lateMs / 2);
       const first = await within(this.#remainingMs, Promise.race([exchange.result, search]));
       if (first !== undefined && 'state' in first && isReady(first) && first.endpoint !== endpoint)
@@ -190,14 +250,19 @@ export class Call {
     }
   }
 
-  #afterResults(results: Results, credential: Credential): Outcome {
-    const { purpose, baton } = this.#pipeline;
-    if (baton !== undefined) this.#session.forgetOwner(baton);
-    if (purpose !== 'begin' && purpose !== 'step') return results;
-    if (results.baton) {
-      this.#session.noteOwner(results.baton, credential);
+  #afterResults(results: Results, endpoint: Endpoint, credential: Credential): Outcome {
+    const role = this.#role;
+    if (role && this.#wasOverHttps) this.#session.sockets.noteUse(role, endpoint, credential);
+    const socket = this.#held;
+    this.#held = undefined;
+    this.#owner = undefined;
+    const goesOn = roles[this.#pipeline.purpose] === 'transaction';
+    if (goesOn && results.baton) {
+      this.#session.noteOwner(results.baton, { credential, socket });
       return results;
     }
+    socket?.release();
+    if (!goesOn) return results;
     // `@libsql/client` would run the rest of the transaction on a new stream.
     return this.#mark === undefined ? transactionClosed(dropped) : outcomeUnknown(dropped);
   }

@@ -5,15 +5,18 @@
 // Bun, Deno and libraries that intercept HTTP imitate that module, so nothing here may wait for an
 // event of a socket, or need a `secureContext`.
 
-import type { ClientRequest, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http';
+import type { ClientRequest, OutgoingHttpHeaders } from 'node:http';
 import { Agent, request as httpsRequest } from 'node:https';
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
+import type { Credential } from './credentials.ts';
 import type { Tls } from './pem.ts';
 import { Stopwatch } from './time.ts';
 
 /** Far below the time after which a NAT, a load balancer or a node forgets a connection. */
-const idleMsMax = 4000;
+export const idleMsMax = 4000;
+/** For TCP and TLS together. */
+export const connectMsMax = 10_000;
 /** TCP probes a connection that has been silent for this long, to notice that a host is gone. */
 const keepAliveMs = 5000;
 /** A node answers a GET of this client with a few lines. */
@@ -22,7 +25,7 @@ const probeBytesMax = 65_536;
 const tlsFailure = /^(?:EPROTO|ERR_SSL_|ERR_TLS_|\w*CERT)| certificate(?![\w.-])/;
 
 /** `npm run generate` copies the version from package.json. Some firewalls require this header. */
-const userAgent = 'stockadedb-client/1.7.0';
+export const userAgent = 'stockadedb-client/1.7.0';
 
 /** A POST if it has a body, and otherwise a GET. */
 export interface HttpRequest {
@@ -32,11 +35,38 @@ export interface HttpRequest {
   readonly body?: string;
 }
 
+/** One attempt at a call, over either transport. */
+export interface Attempt {
+  readonly key: string;
+  /** From 1. */
+  readonly number: number;
+  /** Until the call's deadline. */
+  readonly timeoutMs: number;
+  readonly mark: string | undefined;
+  /** An earlier attempt may have run. */
+  readonly isRepeat: boolean;
+  readonly body: string;
+}
+
+/** An attempt as a request of HTTPS. */
+export const requestOf = (attempt: Attempt, { token, tls }: Credential): HttpRequest => {
+  const headers: Record<string, string> = {
+    'content-type': 'application/json',
+    'idempotency-key': attempt.key,
+    'stockade-attempt': String(attempt.number),
+    'stockade-timeout-ms': String(attempt.timeoutMs),
+  };
+  if (token !== undefined) headers['authorization'] = `Bearer ${token}`;
+  if (attempt.mark !== undefined) headers['stockade-mark'] = attempt.mark;
+  if (attempt.isRepeat) headers['stockade-repeat'] = '1';
+  return { path: '/v3/repeatable', tls, headers, body: attempt.body };
+};
+
 /** A response that has arrived in full. */
 export interface Reply {
   readonly kind: 'reply';
   readonly status: number;
-  readonly headers: IncomingHttpHeaders;
+  readonly mark: string | undefined;
   readonly body: Buffer;
 }
 
@@ -49,6 +79,16 @@ export interface Loss {
   readonly isTlsFailure: boolean;
   /** For people. It names the URL. */
   readonly reason: string;
+}
+
+/** A request, or a call on a socket, that is in progress. */
+export interface Exchange {
+  /** Never rejects. */
+  readonly result: Promise<Reply | Loss>;
+  /** If false, the server has seen nothing of it yet. */
+  readonly wasSent: boolean;
+  /** Gives it up. Resolves to a loss for `reason`, unless the result was there first. */
+  abandon(reason: string): Promise<Reply | Loss>;
 }
 
 /** A node, or a load balancer in front of several. */
@@ -69,7 +109,7 @@ export class Endpoint {
     const headers = { 'user-agent': userAgent, ...given };
     // `rejectUnauthorized` is stated, so that NODE_TLS_REJECT_UNAUTHORIZED=0 does not apply.
     const options = { agent, method, path, headers, rejectUnauthorized: true, ...tls };
-    return new Exchange(this.url, httpsRequest(this.url, options), body);
+    return new HttpExchange(this.url, httpsRequest(this.url, options), body);
   }
 }
 
@@ -115,9 +155,7 @@ const unverified = ({ origin }: URL): Loss => ({
   reason: `${origin}: its certificate was not verified, perhaps because a library intercepts HTTP`,
 });
 
-/** One request in progress. */
-export class Exchange {
-  /** Never rejects. */
+class HttpExchange implements Exchange {
   readonly result: Promise<Reply | Loss>;
   readonly #outgoing: ClientRequest;
   /** Resolves `result`. */
@@ -142,6 +180,7 @@ export class Exchange {
           return;
         }
         const { statusCode: status = 0, headers } = response;
+        const mark = headers['stockade-mark']?.toString();
         const chunks: Buffer[] = [];
         let bytesLeft = body === undefined ? probeBytesMax : Infinity;
         response.on('data', (chunk: Buffer) => {
@@ -150,7 +189,7 @@ export class Exchange {
           else void this.abandon('the response is too long');
         });
         response.once('end', () =>
-          resolve({ kind: 'reply', status, headers, body: Buffer.concat(chunks) }),
+          resolve({ kind: 'reply', status, mark, body: Buffer.concat(chunks) }),
         );
       });
     });
@@ -166,7 +205,6 @@ export class Exchange {
     return !(socket instanceof TLSSocket) || socket.authorized;
   }
 
-  /** Closes the connection. Resolves to a loss for `reason`, unless the result was there first. */
   abandon(reason: string): Promise<Reply | Loss> {
     this.#settle(this.#lossOf(new Error(reason)));
     this.#outgoing.destroy();

@@ -3,15 +3,8 @@
 // Of a server's error, that client keeps only `message` and `code`. So the extended code travels in
 // `code`, and each method of the client then moves it to its own field.
 
-import type { Results, SqlError } from './pipeline.ts';
-
-/** From https://sqlite.org/rescode.html, in the order of their numbers, which begin with 1. */
-const primaryNames = `ERROR INTERNAL PERM ABORT BUSY LOCKED NOMEM READONLY INTERRUPT IOERR CORRUPT
-  NOTFOUND FULL CANTOPEN PROTOCOL EMPTY SCHEMA TOOBIG CONSTRAINT MISMATCH MISUSE NOLFS AUTH FORMAT
-  RANGE NOTADB`.split(/\s+/);
-/** The same for the second byte of `SQLITE_CONSTRAINT_*`. */
-const constraintNames = `CHECK COMMITHOOK FOREIGNKEY FUNCTION NOTNULL PRIMARYKEY TRIGGER UNIQUE VTAB
-  ROWID PINNED DATATYPE`.split(/\s+/);
+import { sqliteCodesOf } from './errors.ts';
+import type { Results } from './pipeline.ts';
 
 /** The methods of a client or a transaction that can fail with an error of SQL. */
 const methods = ['execute', 'batch', 'migrate', 'executeMultiple', 'commit', 'transaction'];
@@ -44,19 +37,12 @@ const carryingCodes =
       const body = (await parse()) as Partial<Results>;
       for (const { error, response: success } of body.results ?? []) {
         for (const failure of success?.result?.step_errors ?? [error])
-          if (failure) failure.code = extendedCodeOf(failure);
+          if (failure) failure.code = failure.extended_code ?? failure.code;
       }
       return body;
     };
     return Object.assign(response, { json });
   };
-
-/** Stockade 1.6 sends no extended code, but SQLite's message tells the kind of a constraint. */
-const extendedCodeOf = ({ code, message, extended_code: extended }: SqlError): string => {
-  if (extended !== undefined || code !== 'SQLITE_CONSTRAINT') return extended ?? code;
-  const [, kind] = /^(UNIQUE|NOT NULL|FOREIGN KEY|CHECK) constraint failed/.exec(message) ?? [];
-  return kind === undefined ? code : `${code}_${kind.replace(' ', '')}`;
-};
 
 /** Changes the object itself, because its methods use private fields, which a proxy would lack. */
 const wrapMethods = <Target extends object>(target: Target): Target => {
@@ -77,13 +63,10 @@ const wrapMethods = <Target extends object>(target: Target): Target => {
 };
 
 const separateCodes = (error: Error & { readonly code?: unknown; rawCode?: number }): void => {
-  const [extendedCode, primary = '', detail = ''] =
-    /^SQLITE_([A-Z]+)_?(\w*)$/.exec(String(error.code)) ?? [];
+  const codes = sqliteCodesOf(String(error.code));
   // One method may have called another.
-  if (extendedCode === undefined || error.rawCode !== undefined) return;
-  const code = `SQLITE_${primary}`;
-  const secondByte = primary === 'CONSTRAINT' ? constraintNames.indexOf(detail) + 1 : 0;
-  const rawCode = 256 * secondByte + primaryNames.indexOf(primary) + 1;
+  if (codes === undefined || error.rawCode !== undefined) return;
+  const { code, extendedCode, rawCode } = codes;
   // The client has put the code before the message, and in a batch or transaction twice.
   const message = error.message.replace(new RegExp(`^(${extendedCode}: ){1,2}`), `${code}: `);
   if (error.stack !== undefined) error.stack = error.stack.replace(error.message, () => message);

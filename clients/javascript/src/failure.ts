@@ -33,7 +33,7 @@ export const failureFrom = (result: Reply | Loss, { origin }: URL): Failure => {
   }
   const { status } = result;
   if (status === 404) {
-    const message = `${origin} must be a cluster that runs Stockade 1.6 or later on all its members`;
+    const message = `${origin} must be a cluster that runs Stockade 1.7 or later on all its members`;
     return { code: 'NOT_FOUND', message, mayHaveRun: false, isTemporary: false };
   }
   const body = errorBodyFrom(result.body);

@@ -1,6 +1,20 @@
 // What the package exports.
 
+export type {
+  Client,
+  InArgs,
+  InStatement,
+  IntMode,
+  InValue,
+  ResultSet,
+  Row,
+  Transaction,
+  TransactionMode,
+  Value,
+} from './api.ts';
+export { type ClientOptions, createClient } from './client.ts';
 export { type Connection, connection } from './connection.ts';
+export { LibsqlBatchError, LibsqlError } from './errors.ts';
 export { withExtendedCodes } from './extended-codes.ts';
 export type { ConnectionEvent, ConnectionOptions } from './options.ts';
 export { retrying } from './retrying.ts';

@@ -1,4 +1,4 @@
-// The options of `connection`, and their validation.
+// The options of `createClient` and `connection`, and their validation.
 
 import type { Purpose } from './pipeline.ts';
 
@@ -24,6 +24,13 @@ export type ConnectionEvent =
       /** Another node leads than before. */
       readonly kind: 'leader';
       readonly url: string;
+    }
+  | {
+      /** No socket could be opened at this URL, so calls go there over HTTPS for a while. */
+      readonly kind: 'https';
+      readonly url: string;
+      /** For people. */
+      readonly reason: string;
     };
 
 /** An option may be undefined, so that an environment variable can be passed as it is. */
@@ -48,7 +55,7 @@ export interface ConnectionOptions {
   readonly timeoutMs?: number | undefined;
   /** How many reads run at once outside transactions, and how many writes. 20 by default. */
   readonly concurrency?: number | undefined;
-  /** Is told of each repeat, and of each change of leader. Its errors are ignored. */
+  /** Is told of repeats, changes of leader, and sockets that cannot be opened. Its errors are ignored. */
   readonly onEvent?: ((event: ConnectionEvent) => unknown) | undefined;
 }
 

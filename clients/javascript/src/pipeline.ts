@@ -1,5 +1,5 @@
-// Recognizes what a request of `@libsql/client` is for. Each is a *pipeline* of libSQL's protocol:
-// a list of steps, and a *baton* if it continues the transaction of an earlier one.
+// The requests and responses of libSQL's protocol. A request is a *pipeline*: a list of steps, and
+// a *baton* if it continues the transaction of an earlier one.
 
 /**
  * - `read`: a query, or a batch of queries. If it writes after all, the cluster asks for a mark.
@@ -23,16 +23,35 @@ export interface SqlError {
   readonly extended_code?: string;
 }
 
-/** The result of one request of a pipeline. That of a batch has an error or null for each step. */
+export type EncodedValue =
+  | { readonly type: 'null' }
+  | { readonly type: 'integer' | 'text'; readonly value: string }
+  | { readonly type: 'float'; readonly value: number }
+  | { readonly type: 'blob'; readonly base64: string };
+
+export interface StatementResult {
+  readonly cols: readonly { readonly name?: string | null; readonly decltype?: string | null }[];
+  readonly rows: readonly (readonly EncodedValue[])[];
+  readonly affected_row_count: number;
+  readonly last_insert_rowid: string | null;
+}
+
+/** For each step, one list has its result or its error. A skipped step has null in both. */
+interface BatchResult {
+  readonly step_results: readonly (StatementResult | null)[];
+  readonly step_errors: readonly (SqlError | null)[];
+}
+
+export interface StreamResponse {
+  readonly type: string;
+  readonly result?: Partial<StatementResult & BatchResult>;
+}
+
+/** The result of one request of a pipeline. */
 export interface StreamResult {
   readonly type: string;
   readonly error?: SqlError;
-  readonly response?: {
-    readonly type: string;
-    readonly result?: Readonly<Record<string, unknown>> & {
-      readonly step_errors?: readonly (SqlError | null)[];
-    };
-  };
+  readonly response?: StreamResponse;
 }
 
 /** The parsed body of a response with status 200. */
@@ -53,7 +72,20 @@ interface StreamRequest extends Statement {
   readonly batch?: { readonly steps: readonly { readonly stmt: Statement }[] };
 }
 
-/** @param body that of a request for `/v2/pipeline` */
+const closeRequest = '{"type":"close"}';
+
+/** @param requests JSON, with commas between them. `close` follows, unless a transaction goes on */
+export const pipelineOf = (purpose: Purpose, requests: string, baton?: string): Pipeline => {
+  const end = purpose === 'begin' || purpose === 'step' ? '' : `,${closeRequest}`;
+  const body = `{"baton":${JSON.stringify(baton ?? null)},"requests":[${requests}${end}]}`;
+  return { body, baton, purpose };
+};
+
+/** Rolls a transaction back. */
+export const closingPipeline = (baton: string): Pipeline =>
+  pipelineOf('rollback', '{"type":"execute","stmt":{"sql":"ROLLBACK"}}', baton);
+
+/** Recognizes what a request of `@libsql/client` for `/v2/pipeline` is for. */
 export const pipelineFrom = (body: string): Pipeline => {
   const parsed = JSON.parse(body) as { baton?: string | null; requests: readonly StreamRequest[] };
   const baton = parsed.baton ?? undefined;
@@ -78,8 +110,11 @@ const framing = /^(?:BEGIN (?:DEFERRED|TRANSACTION READONLY)|COMMIT|ROLLBACK)$/;
 const firstWord = /^(?:\s|--.*\n|\/\*(?:[^*]|\*(?!\/))*\*\/)*(\w+)/;
 
 /** A statement without `sql` names a stored text, which is examined where it is stored. */
-const isRead = ({ sql }: Statement): boolean => {
-  if (sql === undefined || framing.test(sql)) return true;
+const isRead = ({ sql }: Statement): boolean =>
+  sql === undefined || framing.test(sql) || isQuery(sql);
+
+/** False if in doubt. */
+export const isQuery = (sql: string): boolean => {
   const verb = firstWord.exec(sql.slice(0, 1000))?.[1]?.toUpperCase();
   if (verb === 'WITH') return !/\b(?:INSERT|UPDATE|DELETE|INTO)\b/i.test(sql);
   return verb === 'SELECT' || verb === 'VALUES' || verb === 'EXPLAIN';

@@ -4,24 +4,23 @@
 // by a new process ID. So processes that were restored from one snapshot draw the same bytes.
 
 import { randomBytes } from 'node:crypto';
-import { closeSync, openSync, readSync } from 'node:fs';
+import { openSync, readSync } from 'node:fs';
+
+/** Linux's generator, which stays open because each call needs it. */
+let device: number | undefined;
 
 /** In base64url. On Linux, where such snapshots are common, the bytes come from the kernel. */
-export const randomText = (byteCount: number): string => {
-  const bytes = randomBytes(byteCount);
-  if (process.platform === 'linux') overwriteFromKernel(bytes);
-  return bytes.toString('base64url');
-};
+export const randomText = (byteCount: number): string =>
+  (bytesFromKernel(byteCount) ?? randomBytes(byteCount)).toString('base64url');
 
-const overwriteFromKernel = (bytes: Buffer): void => {
+const bytesFromKernel = (byteCount: number): Buffer | undefined => {
+  if (process.platform !== 'linux') return undefined;
   try {
-    const descriptor = openSync('/dev/urandom', 'r');
-    try {
-      readSync(descriptor, bytes, 0, bytes.length, null);
-    } finally {
-      closeSync(descriptor);
-    }
+    device ??= openSync('/dev/urandom', 'r');
+    const bytes = Buffer.alloc(byteCount);
+    return readSync(device, bytes, 0, byteCount, null) === byteCount ? bytes : undefined;
   } catch {
     // A sandbox may hide the device. The bytes are then still unique in a process that is no copy.
+    return undefined;
   }
 };

@@ -14,7 +14,7 @@ const retryableCodes: ReadonlySet<unknown> = new Set([
 /** Causes may form a cycle. */
 const causesMax = 8;
 
-/** The fields in which an error of `@libsql/client` can arrive. */
+/** The fields in which a LibsqlError can arrive. */
 interface Wrapper {
   readonly name?: unknown;
   readonly code?: unknown;
@@ -47,8 +47,12 @@ const hasChangedNothing = (outcome: Outcome): boolean =>
  * says nothing of this one, which running the function again would repeat. It counts from the
  * start, because the function may fail while it is in progress.
  */
-export const noteWrite = async (pending: Promise<Outcome>): Promise<Outcome> => {
-  const runs = activeRuns.getStore() ?? [];
+export const noteWrite = (pending: Promise<Outcome>): Promise<Outcome> => {
+  const runs = activeRuns.getStore();
+  return runs === undefined ? pending : countIn(runs, pending);
+};
+
+const countIn = async (runs: readonly Run[], pending: Promise<Outcome>): Promise<Outcome> => {
   for (const run of runs) run.writeCount += 1;
   const outcome = await pending;
   for (const run of runs) if (hasChangedNothing(outcome)) run.writeCount -= 1;
@@ -58,7 +62,7 @@ export const noteWrite = async (pending: Promise<Outcome>): Promise<Outcome> => 
 /**
  * Calls `transaction`, and calls it again if it fails with `TRANSACTION_CLOSED`,
  * `TRANSACTION_TIMEOUT`, `SQLITE_BUSY` or `UNREACHABLE`. It recognizes these in the errors of
- * `@libsql/client`, Drizzle, Kysely and Prisma.
+ * `createClient`, `@libsql/client`, Drizzle, Kysely and Prisma.
  *
  * @param transaction runs one whole transaction. It is not called again once it has committed one,
  *   or begun a write outside one.

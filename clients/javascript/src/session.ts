@@ -6,6 +6,8 @@ import { Endpoint, type Reply } from './endpoint.ts';
 import { LeaderFinder } from './leader-finder.ts';
 import type { Settings } from './options.ts';
 import { randomText } from './random.ts';
+import type { CallSocket } from './socket.ts';
+import { Sockets } from './sockets.ts';
 import { Stopwatch } from './time.ts';
 
 /** A repeat needs the cluster to remember all writes since its mark, so a mark must be recent. */
@@ -13,19 +15,29 @@ const markAgeMsMax = 10_000;
 /** An application may never end a transaction. A cluster keeps far fewer of them open. */
 const transactionsMax = 10_000;
 
+/** What an open transaction needs for its next call. */
+export interface Owner {
+  /** It has begun the transaction. Only its user can continue that, or look it up. */
+  readonly credential: Credential;
+  /** The transaction holds it, and ends with it. */
+  readonly socket: CallSocket | undefined;
+}
+
 export class Session {
   readonly finder: LeaderFinder;
+  readonly sockets: Sockets;
   readonly credentials: Credentials;
   readonly report: Settings['report'];
   readonly #keyPrefix = randomText(6);
   #keyCount = 0;
   #mark: { readonly text: string; readonly age: Stopwatch } | undefined;
-  /** By the last baton of each open transaction, the oldest first. */
-  readonly #owners = new Map<string, Credential>();
+  /** By the last baton of each transaction that is between two calls, the oldest first. */
+  readonly #owners = new Map<string, Owner>();
 
   constructor({ urls, report }: Settings, credentials: Credentials) {
     const endpoints = urls.map((url) => new Endpoint(url));
     this.finder = new LeaderFinder(endpoints, () => credentials.currentTls(), report);
+    this.sockets = new Sockets(report);
     this.credentials = credentials;
     this.report = report;
   }
@@ -46,24 +58,26 @@ export class Session {
   }
 
   /** Call it with the reply to each pipeline. */
-  noteMark({ headers }: Reply): void {
-    const text = headers['stockade-mark'];
-    if (typeof text === 'string') this.#mark = { text, age: new Stopwatch() };
+  noteMark({ mark: text }: Reply): void {
+    if (text !== undefined) this.#mark = { text, age: new Stopwatch() };
   }
 
-  /** The credential that has begun a transaction. Only its user can continue or look it up. */
-  ownerOf(baton: string): Credential | undefined {
-    return this.#owners.get(baton);
+  /** Of the transactions that are between two calls. */
+  get batons(): readonly string[] {
+    return [...this.#owners.keys()];
   }
 
-  noteOwner(baton: string, owner: Credential): void {
+  /** Call it as the next call of a transaction begins. */
+  takeOwner(baton: string): Owner | undefined {
+    const owner = this.#owners.get(baton);
+    this.#owners.delete(baton);
+    return owner;
+  }
+
+  noteOwner(baton: string, owner: Owner): void {
     this.#owners.set(baton, owner);
     if (this.#owners.size <= transactionsMax) return;
     const [oldest = ''] = this.#owners.keys();
-    this.forgetOwner(oldest);
-  }
-
-  forgetOwner(baton: string): void {
-    this.#owners.delete(baton);
+    this.takeOwner(oldest)?.socket?.close();
   }
 }

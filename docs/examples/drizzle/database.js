@@ -1,8 +1,7 @@
-// The connection of the application and of drizzle-kit. The variables may be in a file `.env`.
+// The options of the application and of drizzle-kit. The variables may be in a file `.env`.
 import { existsSync } from 'node:fs';
-import { connection } from 'stockadedb-client';
 
 if (existsSync('.env')) process.loadEnvFile();
 const { DATABASE_URLS: urls, DATABASE_TOKEN: token, DATABASE_CA: ca } = process.env;
 
-export const config = connection({ urls, token, ca });
+export const options = { urls, token, ca };

@@ -1,6 +1,8 @@
-import { config } from './database.js';
+import { connection } from 'stockadedb-client';
+import { options } from './database.js';
 
-// drizzle-kit has no option for a CA, but sends its requests with the global `fetch`.
+// drizzle-kit takes neither a client nor a CA, but sends its requests with the global `fetch`.
+const config = connection(options);
 globalThis.fetch = config.fetch;
 
 export default {

@@ -1,11 +1,11 @@
 // Opens two accounts and moves money between them in a transaction. See ../../guides/javascript.md.
 import { eq, sql } from 'drizzle-orm';
 import { drizzle } from 'drizzle-orm/libsql/web';
-import { retrying } from 'stockadedb-client';
-import { config } from './database.js';
+import { createClient, retrying } from 'stockadedb-client';
+import { options } from './database.js';
 import { accounts, transfers } from './schema.js';
 
-const db = drizzle({ connection: config });
+const db = drizzle({ client: createClient(options) });
 
 // A transaction that is open when the leader fails has committed nothing, so run it again.
 const transaction = (work) => retrying(() => db.transaction(work));
@@ -32,9 +32,8 @@ const [ada, bob] = await db
 
 await transfer(ada.id, bob.id, 30);
 await transfer(ada.id, bob.id, 500).catch((error) => {
-  // Drizzle wraps the client's error, which wraps the server's.
-  const { code, message } = error.cause.cause;
-  console.log(`rolled back: ${code}: ${message}`);
+  // Drizzle wraps the client's error.
+  console.log(`rolled back: ${error.cause.message}`);
 });
 
 for (const { name, balance } of await db.select().from(accounts)) {

@@ -41,16 +41,15 @@ export const welcomeText = (layout: UpLayout, kind: ClusterKind): string => {
     `Create a table:\n\n${curl(first.httpAddress, '/db/execute', body('["CREATE TABLE IF NOT EXISTS greeting (id INTEGER PRIMARY KEY, text TEXT)"]'))}\n` +
     `Insert a row:\n\n${curl(first.httpAddress, '/db/execute', body('[["INSERT INTO greeting (text) VALUES (?)", "hello"]]'))}\n` +
     `Read it ${count === 1 ? 'back' : 'from another node'}:\n\n${curl(second.httpAddress, "/db/query -G --data-urlencode 'q=SELECT * FROM greeting'", '')}\n` +
-    'Connect with @libsql/client, Drizzle, Kysely or Prisma. To install stockadedb-client,\n' +
-    'which carries an application through the loss of a node, see docs/guides/javascript.md.\n\n' +
+    'Connect with stockadedb-client, alone or under Drizzle, Kysely or Prisma. It carries an\n' +
+    'application through the loss of a node. To install it, see docs/guides/javascript.md.\n\n' +
     `  export DATABASE_URLS=${quotePath(nodeUrlsOf(layout))}\n` +
     `  export DATABASE_TOKEN="$(cat ${quotePath(layout.applicationToken)})"\n` +
     `  export DATABASE_CA=${quotePath(layout.httpsCa)}\n\n` +
-    "  import { createClient } from '@libsql/client/web';\n" +
-    "  import { connection } from 'stockadedb-client';\n" +
+    "  import { createClient } from 'stockadedb-client';\n" +
     '  const { DATABASE_URLS: urls, DATABASE_TOKEN: token, DATABASE_CA: ca } = process.env;\n' +
-    '  const db = createClient(connection({ urls, token, ca }));\n\n' +
-    'Without stockadedb-client, set these too. The second does not work from .env:\n\n' +
+    '  const client = createClient({ urls, token, ca });\n\n' +
+    'For @libsql/client alone, set these too. The second does not work from .env:\n\n' +
     `  export DATABASE_URL=${layout.url}\n` +
     '  export NODE_EXTRA_CA_CERTS="$DATABASE_CA"\n\n' +
     (kind === 'temporary'

@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { syncBuiltinESMExports } from 'node:module';
 import { type AddressInfo, createServer } from 'node:net';
-import { after, before, type TestContext, test } from 'node:test';
+import { after, before, beforeEach, describe, type TestContext, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
 import { promisify } from 'node:util';
@@ -15,11 +15,14 @@ import { Cluster } from '#test/harness/cluster.ts';
 import { freePortBase } from '#test/harness/ports.ts';
 import { eventually, timeoutMs } from '#test/harness/wait.ts';
 import { Credentials } from '../../../clients/javascript/src/credentials.ts';
+import type { Client } from '../../../clients/javascript/src/index.ts';
 import { settingsFrom } from '../../../clients/javascript/src/options.ts';
 import { retrying } from '../../../clients/javascript/src/retrying.ts';
 import { Session } from '../../../clients/javascript/src/session.ts';
 import { Relay } from './relay.ts';
-import { connect, optionsOf } from './support.ts';
+import { functions, openSockets, optionsOf, skipAhead, variants } from './support.ts';
+
+const connect = functions.createClient;
 
 let cluster: Cluster;
 let options: ReturnType<typeof optionsOf>;
@@ -47,12 +50,6 @@ const withCut = async <Result>(relay: Relay, call: () => Promise<Result>): Promi
   return result;
 };
 
-/** Time passes and no timer runs, as for a process on a machine that is suspended. */
-const skipAhead = (t: TestContext, ms: number): void => {
-  const { now } = Date;
-  t.mock.method(Date, 'now', () => now() + ms);
-};
-
 const closedUrl = async (): Promise<string> => `https://127.0.0.1:${await freePortBase(1)}`;
 
 /** It accepts connections and never answers, as a stopped process does. */
@@ -70,51 +67,6 @@ test('a token, a client certificate, or both log in, from files or from PEM', as
   for (const login of [{ token, ca }, { ca, cert, key }, pem, { ...pem, token }])
     await connect({ urls, ...login }).execute(insert('login'));
   assert.equal((await stored('login')).length, 4);
-});
-
-test('retrying never repeats a function that has committed something', async () => {
-  const db = connect(options);
-  const useAfterCommit = async () => {
-    const tx = await db.transaction();
-    await tx.execute(insert('retried'));
-    await tx.commit();
-    await tx.execute('SELECT 1');
-  };
-  const useAfterRollback = async () => {
-    const tx = await db.transaction();
-    await tx.rollback();
-    await tx.commit();
-  };
-  const writeBeforeLoss = async () => {
-    await retrying(() => db.execute(insert('retried')));
-    await useAfterRollback();
-  };
-  const halfScriptBeforeLoss = async () => {
-    await assert.rejects(db.executeMultiple(`${insert('retried')}; CREATE TABLE t (id)`));
-    await useAfterRollback();
-  };
-  for (const work of [useAfterCommit, writeBeforeLoss, halfScriptBeforeLoss])
-    await assert.rejects(retrying(work), { code: 'TRANSACTION_CLOSED' });
-
-  // The token function holds the write until `retrying` has ended.
-  const [asked, token] = [Promise.withResolvers<void>(), Promise.withResolvers<string>()];
-  const late = connect({
-    ...options,
-    token: () => {
-      asked.resolve();
-      return token.promise;
-    },
-  });
-  const writes: Promise<unknown>[] = [];
-  const writeDuringLoss = async () => {
-    writes.push(late.execute(insert('retried')));
-    await asked.promise;
-    await useAfterRollback();
-  };
-  await assert.rejects(retrying(writeDuringLoss), { code: 'TRANSACTION_CLOSED' });
-  token.resolve(options.token);
-  await Promise.all(writes);
-  assert.equal((await stored('retried')).length, 4);
 });
 
 test('PEM text works whatever a variable has done to its line breaks', async () => {
@@ -161,7 +113,7 @@ test('a wrong CA or host name fails without a repeat, and that server gets no re
     using relay = await Relay.start(cluster, host);
     const db = connect({ ...options, urls: [await closedUrl(), relay.url], ca });
     await assert.rejects(db.execute(insert('untrusted')), { code: 'TLS_FAILED', message });
-    assert.deepEqual(relay.requests, []);
+    assert.deepEqual([...relay.requests, ...relay.handshakes], []);
   }
 });
 
@@ -247,82 +199,6 @@ test('a slow response of a healthy node is awaited, and its request is sent once
   assert.deepEqual((await read).rows, [{ one: 1 }]);
 });
 
-test('a statement, batch, migration or script whose response is cut off is applied once', async () => {
-  using relay = await Relay.start(cluster);
-  const db = connect({ ...options, urls: relay.url });
-  const { rows } = await withCut(relay, () => db.execute(insert('statement')));
-  assert.deepEqual(rows, await stored('statement'));
-  for (const method of ['batch', 'migrate'] as const) {
-    const statements = [insert(method), `CREATE TABLE ${method} (a)`, insert(method)];
-    const results = await withCut(relay, () => db[method](statements));
-    assert.deepEqual(
-      results.flatMap((result) => result.rows),
-      await stored(method),
-    );
-  }
-  await withCut(relay, () => db.executeMultiple(`${insert('script')}; DROP TABLE batch`));
-  assert.equal((await stored('script')).length, 1);
-  await withCut(relay, () => db.execute('ALTER TABLE migrate RENAME TO renamed'));
-  await withCut(relay, () => db.execute('DROP TABLE renamed'));
-});
-
-test("a proxy's 502 for a write that was applied leads to its first result", async () => {
-  using relay = await Relay.start(cluster);
-  void relay.holdNext().then((held) => held.replace(502));
-  const { rows } = await connect({ ...options, urls: relay.url }).execute(insert('502'));
-  assert.deepEqual(rows, await stored('502'));
-});
-
-test('a repeat whose result was too long to keep says that the write was applied', async () => {
-  using relay = await Relay.start(cluster);
-  const db = connect({ ...options, urls: relay.url });
-  const write = withCut(relay, () => db.execute(`${insert('long')}, zeroblob(100000)`));
-  await assert.rejects(write, { code: 'RESULT_LOST', message: /applied/ });
-  assert.equal((await stored('long')).length, 1);
-
-  // An error for each statement would end this process, by an unhandled rejection.
-  const statements = [insert('long'), 'SELECT zeroblob(100000)', insert('long')];
-  const batch = withCut(relay, () => db.batch(statements));
-  await assert.rejects(batch, { code: 'RESULT_LOST', message: /applied/ });
-  assert.equal((await stored('long')).length, 3);
-});
-
-test('a transaction survives the loss of its first and last response, and of no other', async () => {
-  using relay = await Relay.start(cluster);
-  const db = connect({ ...options, urls: relay.url });
-  const committed = await db.transaction();
-  const { rows } = await withCut(relay, () => committed.execute(insert('committed')));
-  await withCut(relay, () => committed.commit());
-  assert.deepEqual(rows, await stored('committed'));
-
-  const failed = await db.transaction();
-  await failed.execute(insert('failed'));
-  const step = withCut(relay, () => failed.execute(insert('failed')));
-  await assert.rejects(step, { code: 'TRANSACTION_CLOSED' });
-  await assert.rejects(failed.commit(), { code: 'TRANSACTION_CLOSED' });
-
-  const rolledBack = await db.transaction();
-  await rolledBack.execute(insert('failed'));
-  await withCut(relay, () => rolledBack.rollback());
-  assert.deepEqual(await stored('failed'), []);
-});
-
-test('a transaction and reads go on while writes that wait for it fill every slot', async () => {
-  const db = connect({ ...options, concurrency: 1 });
-  const tx = await db.transaction();
-  await tx.execute(insert('slots'));
-  const waiting = [db.execute(insert('slots')), db.execute(insert('slots'))];
-  const count = "SELECT count(*) AS n FROM t WHERE name = 'slots'";
-  for (const read of [count, `/* a */ -- b\n with c AS (${count}) SELECT * FROM c`]) {
-    assert.deepEqual((await db.execute(read)).rows, [{ n: 0 }]);
-    for (const mode of ['read', 'deferred'] as const)
-      assert.deepEqual((await db.batch([read, read], mode))[1]?.rows, [{ n: 0 }]);
-  }
-  await tx.execute(insert('slots'));
-  await Promise.all([tx.commit(), ...waiting]);
-  assert.equal((await stored('slots')).length, 4);
-});
-
 test('keys ascend, and differ between copies of one process', (t) => {
   // A copy has the state of OpenSSL's generator too, and so draws the same bytes from it.
   const generator = t.mock.method(crypto, 'randomBytes', (count: number) => Buffer.alloc(count));
@@ -341,8 +217,8 @@ test('keys ascend, and differ between copies of one process', (t) => {
 test('a repeat is reported without its values, even to a listener that throws', async () => {
   using relay = await Relay.start(cluster);
   const events: object[] = [];
-  const onEvent = (event: object): never => {
-    events.push({ ...event, elapsedMs: 0 });
+  const onEvent = (event: { kind: string }): never => {
+    if (event.kind !== 'https') events.push({ ...event, elapsedMs: 0 });
     throw new Error('the log is full');
   };
   const db = connect({ ...options, urls: relay.url, onEvent });
@@ -350,21 +226,6 @@ test('a repeat is reported without its values, even to a listener that throws', 
   await withCut(relay, () => db.execute(insert('reported')));
   const repeat = { kind: 'repeat', call: 'write', attempt: 1, url: relay.url, code: 'UNREACHABLE' };
   assert.deepEqual(events, [{ ...repeat, elapsedMs: 0 }]);
-});
-
-test('half of an emoji is stored as U+FFFD', async () => {
-  const sql = 'INSERT INTO t (name) VALUES (?) RETURNING hex(name) AS stored';
-  const { rows } = await connect(options).execute({ sql, args: ['a😀'.slice(0, 2)] });
-  assert.deepEqual(rows, [{ stored: '61EFBFBD' }]);
-});
-
-test('errors of SQL and a request that is too large keep their codes', async () => {
-  const db = connect(options);
-  await assert.rejects(db.execute('SELECT * FROM missing'), { code: 'SQLITE_ERROR' });
-  const twice = "INSERT INTO t VALUES (-1, 'twice', 0)";
-  await assert.rejects(db.batch([twice, twice]), { code: 'SQLITE_CONSTRAINT' });
-  const large = { sql: 'INSERT INTO t (name) VALUES (?)', args: ['x'.repeat(40 * 2 ** 20)] };
-  await assert.rejects(db.execute(large), { code: 'BODY_TOO_LARGE' });
 });
 
 test('a connection is used again, but not after a pause in which no timer ran', async (t) => {
@@ -384,7 +245,8 @@ test('results and errors arrive in an application on Hono, which replaces Respon
   const script = new URL('./hono-main.ts', import.meta.url).pathname;
   const args = [script, JSON.stringify(options), insert('hono'), 'SELECT * FROM missing'];
   const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: timeoutMs });
-  assert.deepEqual(JSON.parse(stdout), [await stored('hono'), 'SQLITE_ERROR']);
+  const [first, second] = await stored('hono');
+  assert.deepEqual(JSON.parse(stdout), [[first], 'SQLITE_ERROR', [second], 'SQLITE_ERROR']);
 });
 
 test('after its last call, nothing of the client keeps Node.js running', async () => {
@@ -395,3 +257,156 @@ test('after its last call, nothing of the client keeps Node.js running', async (
   assert.deepEqual(outcome, await stored('exit'));
   assert.doesNotMatch(String(active), /TCP|TLS|Timeout/);
 });
+
+for (const { name, connect, hasSocket } of variants)
+  describe(name, () => {
+    let relay: Relay;
+    let db: Client;
+
+    /** A loss ends its socket. */
+    const reopened = async (client: Client): Promise<Client> => {
+      if (hasSocket) await openSockets(client, relay.countSocketCalls);
+      return client;
+    };
+    const withFirstCut = <Result>(call: () => Promise<Result>): Promise<Result> =>
+      reopened(db).then(() => withCut(relay, call));
+
+    before(async () => {
+      await cluster.execute(0, ['DELETE FROM t']);
+      relay = await Relay.withSocket(cluster, hasSocket);
+      db = connect({ ...options, urls: relay.url });
+    });
+    beforeEach(() => reopened(db));
+    after(() => relay[Symbol.dispose]());
+
+    test('retrying never repeats a function that has committed something', async () => {
+      const useAfterCommit = async () => {
+        const tx = await db.transaction();
+        await tx.execute(insert('retried'));
+        await tx.commit();
+        await tx.execute('SELECT 1');
+      };
+      const useAfterRollback = async () => {
+        const tx = await db.transaction();
+        await tx.rollback();
+        await tx.commit();
+      };
+      const writeBeforeLoss = async () => {
+        await retrying(() => db.execute(insert('retried')));
+        await useAfterRollback();
+      };
+      const halfScriptBeforeLoss = async () => {
+        await assert.rejects(db.executeMultiple(`${insert('retried')}; CREATE TABLE t (id)`));
+        await useAfterRollback();
+      };
+      for (const work of [useAfterCommit, writeBeforeLoss, halfScriptBeforeLoss])
+        await assert.rejects(retrying(work), { code: 'TRANSACTION_CLOSED' });
+
+      // The token function holds the write until `retrying` has ended.
+      const [asked, token] = [Promise.withResolvers<void>(), Promise.withResolvers<string>()];
+      const late = connect({
+        ...options,
+        token: () => {
+          asked.resolve();
+          return token.promise;
+        },
+      });
+      const writes: Promise<unknown>[] = [];
+      const writeDuringLoss = async () => {
+        writes.push(late.execute(insert('retried')));
+        await asked.promise;
+        await useAfterRollback();
+      };
+      await assert.rejects(retrying(writeDuringLoss), { code: 'TRANSACTION_CLOSED' });
+      token.resolve(options.token);
+      await Promise.all(writes);
+      assert.equal((await stored('retried')).length, 4);
+    });
+
+    test('a statement, batch, migration or script whose response is cut off is applied once', async () => {
+      const { rows } = await withFirstCut(() => db.execute(insert('statement')));
+      assert.deepEqual(rows, await stored('statement'));
+      for (const method of ['batch', 'migrate'] as const) {
+        const statements = [insert(method), `CREATE TABLE ${method} (a)`, insert(method)];
+        const results = await withFirstCut(() => db[method](statements));
+        assert.deepEqual(
+          results.flatMap((result) => result.rows),
+          await stored(method),
+        );
+      }
+      await withFirstCut(() => db.executeMultiple(`${insert('script')}; DROP TABLE batch`));
+      assert.equal((await stored('script')).length, 1);
+      await withFirstCut(() => db.execute('ALTER TABLE migrate RENAME TO renamed'));
+      await withFirstCut(() => db.execute('DROP TABLE renamed'));
+    });
+
+    test("a proxy's 502 for a write that was applied leads to its first result", async () => {
+      void relay.holdNext().then((held) => held.replace(502));
+      const { rows } = await db.execute(insert('502'));
+      assert.deepEqual(rows, await stored('502'));
+    });
+
+    test('a repeat whose result was too long to keep says that the write was applied', async () => {
+      const write = withFirstCut(() => db.execute(`${insert('long')}, zeroblob(100000)`));
+      await assert.rejects(write, { code: 'RESULT_LOST', message: /applied/ });
+      assert.equal((await stored('long')).length, 1);
+
+      // An error for each statement would end this process, by an unhandled rejection.
+      const statements = [insert('long'), 'SELECT zeroblob(100000)', insert('long')];
+      const batch = withFirstCut(() => db.batch(statements));
+      await assert.rejects(batch, { code: 'RESULT_LOST', message: /applied/ });
+      assert.equal((await stored('long')).length, 3);
+    });
+
+    test('a transaction survives the loss of its first and last response, and of no other', async () => {
+      const committed = await db.transaction();
+      const { rows } = await withCut(relay, () => committed.execute(insert('committed')));
+      await withCut(relay, () => committed.commit());
+      // Its BEGIN has lost the socket, so another one loses its COMMIT there.
+      const second = await (await reopened(db)).transaction();
+      const { rows: more } = await second.execute(insert('committed'));
+      await withCut(relay, () => second.commit());
+      assert.deepEqual([...rows, ...more], await stored('committed'));
+
+      const failed = await (await reopened(db)).transaction();
+      await failed.execute(insert('failed'));
+      const step = withCut(relay, () => failed.execute(insert('failed')));
+      await assert.rejects(step, { code: 'TRANSACTION_CLOSED' });
+      await assert.rejects(failed.commit(), { code: 'TRANSACTION_CLOSED' });
+
+      const rolledBack = await (await reopened(db)).transaction();
+      await rolledBack.execute(insert('failed'));
+      await withCut(relay, () => rolledBack.rollback());
+      assert.deepEqual(await stored('failed'), []);
+    });
+
+    test('a transaction and reads go on while writes that wait for it fill every slot', async () => {
+      const db = await reopened(connect({ ...options, urls: relay.url, concurrency: 1 }));
+      const tx = await db.transaction();
+      await tx.execute(insert('slots'));
+      const waiting = [db.execute(insert('slots')), db.execute(insert('slots'))];
+      const count = "SELECT count(*) AS n FROM t WHERE name = 'slots'";
+      for (const read of [count, `/* a */ -- b\n with c AS (${count}) SELECT * FROM c`]) {
+        assert.deepEqual((await db.execute(read)).rows, [{ n: 0 }]);
+        for (const mode of ['read', 'deferred'] as const)
+          assert.deepEqual((await db.batch([read, read], mode))[1]?.rows, [{ n: 0 }]);
+      }
+      await tx.execute(insert('slots'));
+      await Promise.all([tx.commit(), ...waiting]);
+      assert.equal((await stored('slots')).length, 4);
+    });
+
+    test('half of an emoji is stored as U+FFFD', async () => {
+      const sql = 'INSERT INTO t (name) VALUES (?) RETURNING hex(name) AS stored';
+      const { rows } = await db.execute({ sql, args: ['a😀'.slice(0, 2)] });
+      assert.deepEqual(rows, [{ stored: '61EFBFBD' }]);
+    });
+
+    test('errors of SQL and a request that is too large keep their codes', async () => {
+      await assert.rejects(db.execute('SELECT * FROM missing'), { code: 'SQLITE_ERROR' });
+      const twice = "INSERT INTO t VALUES (-1, 'twice', 0)";
+      await assert.rejects(db.batch([twice, twice]), { code: 'SQLITE_CONSTRAINT' });
+      const large = { sql: 'INSERT INTO t (name) VALUES (?)', args: ['x'.repeat(40 * 2 ** 20)] };
+      await assert.rejects(db.execute(large), { code: 'BODY_TOO_LARGE' });
+    });
+  });

@@ -11,11 +11,14 @@ import { Cluster } from '#test/harness/cluster.ts';
 import { stockade } from '#test/harness/command.ts';
 import { eventually } from '#test/harness/wait.ts';
 import { certsProgram } from '#test/support/programs.ts';
-import { retrying } from '../../../clients/javascript/src/index.ts';
+import { type Client, retrying } from '../../../clients/javascript/src/index.ts';
 import { Relay } from './relay.ts';
-import { type Client, connect, optionsOf } from './support.ts';
+import { countSocketCallsAt, functions, openSockets, optionsOf, variants } from './support.ts';
+
+const connect = functions.createClient;
 
 let cluster: Cluster;
+let otherToken: string | undefined;
 
 const command = async (line: string, code = 0): Promise<string> => {
   const result = await stockade([...line.split(' '), '--data', cluster.directory]);
@@ -36,28 +39,36 @@ const insert = (name: string): string => `INSERT INTO t VALUES ('${name}')`;
 const countOf = async (name: string): Promise<unknown> =>
   (await cluster.query(0, `SELECT count(*) FROM t WHERE name = '${name}'`))[0]?.[0];
 
-test('a token function that alternates between users doubles no write and no commit', async () => {
-  using relay = await Relay.start(cluster);
-  const options = optionsOf(cluster);
-  const tokens = [options.token, await command('user token add app')];
-  let turn = 0;
-  const db = connect({ ...options, urls: relay.url, token: async () => tokens[turn++ % 2] ?? '' });
-  const withLoss = (call: () => Promise<unknown>) =>
-    Promise.all([relay.holdNext().then((held) => held.cut()), call()]);
-  for (let round = 0; round < 2; round++) {
-    await withLoss(() => db.execute(insert('statement')));
-    const tx = await db.transaction();
-    await withLoss(() => tx.execute(insert('transaction')));
-    await db.execute('SELECT 1');
-    await tx.execute(insert('transaction'));
-    await withLoss(() => tx.commit());
-  }
-  assert.deepEqual([await countOf('statement'), await countOf('transaction')], [2, 4]);
-  assert.equal(
-    new Set(relay.requests.flatMap(({ headers }) => headers.authorization ?? [])).size,
-    2,
-  );
-});
+for (const { name, connect, hasSocket } of variants)
+  test(`${name}: a token function that alternates between users doubles nothing`, async () => {
+    await cluster.execute(0, ['DELETE FROM t']);
+    using relay = await Relay.withSocket(cluster, hasSocket);
+    const options = optionsOf(cluster);
+    otherToken ??= await command('user token add app');
+    const tokens = [options.token, otherToken];
+    let turn = 0;
+    const db = connect({
+      ...options,
+      urls: relay.url,
+      token: async () => tokens[turn++ % 2] ?? '',
+    });
+    const withLoss = (call: () => Promise<unknown>) =>
+      Promise.all([relay.holdNext().then((held) => held.cut()), call()]);
+    for (let round = 0; round < 2; round++) {
+      if (hasSocket) await openSockets(db, relay.countSocketCalls);
+      await withLoss(() => db.execute(insert('statement')));
+      const tx = await db.transaction();
+      await withLoss(() => tx.execute(insert('transaction')));
+      await db.execute('SELECT 1');
+      await tx.execute(insert('transaction'));
+      await withLoss(() => tx.commit());
+    }
+    assert.deepEqual([await countOf('statement'), await countOf('transaction')], [2, 4]);
+    assert.equal(
+      new Set(relay.requests.flatMap(({ headers }) => headers.authorization ?? [])).size,
+      2,
+    );
+  });
 
 /** Writes statements and transactions until `stop`. Each round adds three rows. */
 const startLoad = (db: Client) => {
@@ -92,9 +103,9 @@ test('no call fails through a new token, a renewed certificate and a new CA', as
   const oldToken = await command('user token add app');
   writeFileSync(path('app.token'), oldToken);
   const loads = [
-    startLoad(connect({ urls, ca, token: () => readFile(path('app.token'), 'utf8') })),
-    startLoad(connect({ urls, ca, cert, key })),
-  ];
+    { urls, ca, token: () => readFile(path('app.token'), 'utf8') },
+    { urls, ca, cert, key },
+  ].flatMap((options) => Object.values(functions).map((open) => startLoad(open(options))));
   const stop = (): Promise<unknown> =>
     Promise.all(loads.map((load) => Object.assign(load, { isStopped: true }).ended));
   t.after(stop);
@@ -136,6 +147,11 @@ test('no call fails through a new token, a renewed certificate and a new CA', as
     [],
   );
   const db = connect({ urls, ca, cert, key });
+  const callsBefore = await countSocketCallsAt(cluster, 0);
+  await eventually('the certificate logs a socket in', async () => {
+    await db.execute('SELECT 1');
+    return (await countSocketCallsAt(cluster, 0)) > callsBefore;
+  });
   const { rows } = await db.execute("SELECT count(*) AS n FROM t WHERE name = 'load'");
   assert.deepEqual(rows, [{ n: loads.reduce((sum, { rounds }) => sum + 3 * rounds, 0) }]);
   for (const [stale, code] of [

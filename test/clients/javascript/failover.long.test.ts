@@ -1,4 +1,5 @@
-// Real ORMs and the client on three nodes, through each kind of fault, and through an upgrade.
+// Real ORMs and the client on three nodes, through each kind of fault, and through an upgrade. The
+// ORMs' calls take both functions and both transports in turn.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { requiresCommit, requiresThat } from '#test/e2e/infrastructure/programs.ts';
@@ -12,8 +13,9 @@ import { installWithPrisma } from '#test/orms/install.ts';
 import { createEntriesSql, selectEntriesSql, Traffic } from '#test/orms/traffic.ts';
 import { isFullSize } from '#test/support/full-size.ts';
 import type { ConnectionEvent } from '../../../clients/javascript/src/index.ts';
+import { startCallers } from './callers.ts';
 import { allNodes, prepareNodes, runNodes, stopNode } from './nodes.ts';
-import { connect, optionsOf } from './support.ts';
+import { countSocketCallsAt, functions, optionsOf } from './support.ts';
 
 const needsProxy = requiresThat(canIdentifyPeers, 'the proxy needs Linux');
 const needsRelease = needsProxy.skip ? needsProxy : requiresCommit(previousRelease);
@@ -135,6 +137,8 @@ test('only open transactions fail, and each write happens once', needsProxy, asy
       t.diagnostic(`${name}: the longest call took ${longestMs} ms`);
     }
   }
+  const socketCalls = await Promise.all(allNodes.map((at) => countSocketCallsAt(cluster, at)));
+  assert.ok(socketCalls.some((count) => count > 0));
   await assertTruthful(scene);
   t.diagnostic(traffic.describe());
   assert.deepEqual(unexpectedOf(traffic.calls), []);
@@ -160,12 +164,10 @@ test('the same holds in the previous release, and in an upgrade', needsRelease, 
   assert.deepEqual(unexpectedOf(traffic.calls), []);
 });
 
-test('at the full rate of writes, each gets its 600 bytes through a failover', async (t) => {
-  const cluster = await prepareNodes(t);
-  await runNodes(cluster, allNodes);
+const checkFullRate = async (t: TestContext, cluster: Cluster): Promise<void> => {
   const loops = 64;
   const events: ConnectionEvent[] = [];
-  const db = connect({
+  const db = functions.createClient({
     ...optionsOf(cluster),
     concurrency: loops,
     onEvent: (event) => events.push(event),
@@ -203,5 +205,30 @@ test('at the full rate of writes, each gets its 600 bytes through a failover', a
   assert.deepEqual(
     await cluster.query((leader + 1) % 3, 'SELECT * FROM t ORDER BY id', 'strong'),
     results.toSorted(([one], [other]) => Number(one) - Number(other)),
+  );
+};
+
+test('three nodes that a client reaches directly', async (t) => {
+  const cluster = await prepareNodes(t);
+  await runNodes(cluster, allNodes);
+
+  await t.test('a rolling restart under 16 busy callers fails no call', async (subtest) => {
+    const callers = await startCallers(subtest, optionsOf(cluster));
+    for (const at of allNodes) {
+      await cluster.transferTo(at);
+      const callsBefore = await countSocketCallsAt(cluster, at);
+      await eventually(
+        'sockets are in use',
+        async () => (await countSocketCallsAt(cluster, at)) > callsBefore + 50,
+      );
+      await stopNode(cluster, at, 'SIGTERM');
+      await runNodes(cluster, [at]);
+    }
+    await callers.stopAndCheck();
+  });
+
+  await t.test(
+    'at the full rate of writes, each gets its 600 bytes through a failover',
+    (subtest) => checkFullRate(subtest, cluster),
   );
 });

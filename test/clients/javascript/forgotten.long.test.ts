@@ -9,8 +9,11 @@ import { newUser, setUsers } from '#test/e2e/support/token-users.ts';
 import { Cluster } from '#test/harness/cluster.ts';
 import { RunningCommand, stockade } from '#test/harness/command.ts';
 import { isFullSize } from '#test/support/full-size.ts';
+import type { Client } from '../../../clients/javascript/src/index.ts';
 import { Relay } from './relay.ts';
-import { type Client, connect } from './support.ts';
+import { functions } from './support.ts';
+
+const connect = functions.createClient;
 
 const app = newUser('app', { perms: ['query', 'execute', 'transaction'] });
 const unknown = { code: 'OUTCOME_UNKNOWN' };

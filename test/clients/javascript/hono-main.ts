@@ -1,18 +1,19 @@
 // An application on Hono's server. It runs each statement in its arguments in a request to itself,
-// and prints the rows or the codes of the errors. The first argument is as for script-main.ts.
+// with each function, and prints the rows or the codes of the errors. The first argument is as for
+// script-main.ts.
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { serve } from '@hono/node-server';
-import { connect } from './support.ts';
+import { functions } from './support.ts';
 
 const [options = '', ...statements] = process.argv.slice(2);
-const db = connect(JSON.parse(options));
+const dbs = Object.values(functions).map((connect) => connect(JSON.parse(options)));
 const server = serve({
   hostname: '127.0.0.1',
   port: 0,
   fetch: async (request: Request) =>
     Response.json(
-      await db.execute(await request.text()).then(
+      await dbs[Number(request.url.at(-1))]?.execute(await request.text()).then(
         ({ rows }) => rows,
         ({ code }) => code,
       ),
@@ -21,7 +22,8 @@ const server = serve({
 await once(server, 'listening');
 const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 const outcomes: unknown[] = [];
-for (const body of statements)
-  outcomes.push(await (await fetch(url, { method: 'POST', body })).json());
+for (const at of dbs.keys())
+  for (const body of statements)
+    outcomes.push(await (await fetch(`${url}/${at}`, { method: 'POST', body })).json());
 process.stdout.write(JSON.stringify(outcomes));
 server.close();

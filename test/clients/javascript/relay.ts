@@ -6,8 +6,11 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { createServer, request, type Server } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
+import type { Duplex } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
+import { WebSocket, WebSocketServer } from 'ws';
 import type { Cluster } from '#test/harness/cluster.ts';
+import { noSocketResponse } from '../scripted-server.ts';
 
 /** A cluster of `stockade up`. */
 export type Upstream = Pick<Cluster, 'directory' | 'portBase'>;
@@ -22,18 +25,45 @@ export interface HeldResponse {
   replace(status: number, headers?: Readonly<Record<string, string>>): void;
 }
 
+/** A socket of a client, and the one to the node that its messages are passed on to. */
+export interface RelayedSocket {
+  readonly client: WebSocket;
+  /** The connection beneath `client`. */
+  readonly raw: Duplex;
+  readonly node: WebSocket;
+  /** The messages that the client has sent. */
+  readonly calls: string[];
+  /** While it is set, it gets the node's messages instead of the client. */
+  divert?: ((message: string) => void) | undefined;
+}
+
 export class Relay implements Disposable {
   /** Each request that has arrived. */
   readonly requests: IncomingMessage[] = [];
+  /** Each handshake for a socket that has arrived. */
+  readonly handshakes: IncomingMessage[] = [];
+  readonly sockets: RelayedSocket[] = [];
+  /** Without it, the relay refuses handshakes, as a node of 1.7 does. */
+  hasSocket = false;
+  /** Changes each message that a client sends on a socket. */
+  rewrite = (message: string): string => message;
+  /** Called as each pipeline arrives over HTTPS. */
+  onPipeline = (): void => undefined;
+  readonly #acceptor = new WebSocketServer({ noServer: true });
   readonly #pipelines = new Map<IncomingMessage, Buffer>();
   readonly #server: Server;
   #cluster: Upstream;
   #holder: { readonly pattern: RegExp; readonly resolve: (held: HeldResponse) => void } | undefined;
 
   private constructor(cluster: Upstream) {
-    const read = (name: string) => readFileSync(join(cluster.directory, 'n1', 'certs', name));
     this.#cluster = cluster;
-    this.#server = createServer({ cert: read('https.crt'), key: read('https.key') });
+    this.#server = createServer(this.#certificate('https'));
+    this.#server.on('upgrade', (incoming, raw, head) => {
+      this.handshakes.push(incoming);
+      raw.on('error', () => undefined);
+      if (this.hasSocket) this.#forwardSocket(incoming, raw, head);
+      else raw.end(noSocketResponse);
+    });
     this.#server.on('request', (incoming, outgoing) => {
       this.requests.push(incoming);
       this.#forward(incoming, outgoing).catch(() => outgoing.destroy());
@@ -45,6 +75,24 @@ export class Relay implements Disposable {
     const relay = new Relay(cluster);
     await once(relay.#server.listen(0, host), 'listening');
     return relay;
+  }
+
+  static async withSocket(cluster: Upstream, hasSocket = true): Promise<Relay> {
+    return Object.assign(await Relay.start(cluster), { hasSocket });
+  }
+
+  /** The calls that have arrived on sockets. */
+  readonly countSocketCalls = (): number =>
+    this.sockets.reduce((sum, { calls }) => sum + calls.length, 0);
+
+  /** The bodies of the requests that have arrived. */
+  get pipelines(): readonly string[] {
+    return Array.from(this.#pipelines.values(), String);
+  }
+
+  /** Later connections meet a certificate from another CA. */
+  changeCertificate(): void {
+    this.#server.setSecureContext(this.#certificate('peer'));
   }
 
   get url(): string {
@@ -79,6 +127,50 @@ export class Relay implements Disposable {
 
   [Symbol.dispose](): void {
     this.#server.close().closeAllConnections();
+    for (const { raw } of this.sockets) raw.destroy();
+  }
+
+  #certificate(name: string) {
+    const read = (file: string) => readFileSync(join(this.#cluster.directory, 'n1', 'certs', file));
+    return { cert: read(`${name}.crt`), key: read(`${name}.key`) };
+  }
+
+  #forwardSocket(incoming: IncomingMessage, raw: Duplex, head: Buffer): void {
+    const { portBase, directory } = this.#cluster;
+    const { authorization = '' } = incoming.headers;
+    const options = {
+      ca: readFileSync(join(directory, 'https-ca.crt')),
+      headers: { authorization },
+    };
+    const node = new WebSocket(`wss://127.0.0.1:${portBase}/v3/socket`, 'stockade1', options);
+    node.on('error', () => undefined).on('close', () => raw.end());
+    raw.on('close', () => node.terminate());
+    node.on('open', () =>
+      this.#acceptor.handleUpgrade(incoming, raw, head, (client) => {
+        const socket: RelayedSocket = { client, raw, node, calls: [] };
+        this.sockets.push(socket);
+        client.on('error', () => undefined);
+        client.on('message', (message: Buffer) => {
+          socket.calls.push(String(message));
+          node.send(this.rewrite(String(message)));
+        });
+        node.on('message', (message: Buffer) => this.#passReply(socket, String(message)));
+      }),
+    );
+  }
+
+  #passReply({ client, calls, divert }: RelayedSocket, message: string): void {
+    if (divert !== undefined) return divert(message);
+    const holder = this.#holder;
+    const [, id] = /^\{"id":(\d+),"status":200/.exec(message) ?? [];
+    const call = holder && calls.findLast((one) => one.startsWith(`{"id":${id},`));
+    if (!call || !holder?.pattern.test(call)) return client.send(message);
+    this.#holder = undefined;
+    holder.resolve({
+      cut: () => client.send(message.slice(0, -9), { fin: false }, () => client.terminate()),
+      drop: () => client.terminate(),
+      replace: (status) => client.send(`{"id":${id},"status":${status}}\n`),
+    });
   }
 
   async #send(
@@ -97,6 +189,7 @@ export class Relay implements Disposable {
   async #forward(incoming: IncomingMessage, outgoing: ServerResponse): Promise<void> {
     const pipeline = await buffer(incoming);
     this.#pipelines.set(incoming, pipeline);
+    if (incoming.method === 'POST') this.onPipeline();
     const response = await this.#send(incoming, pipeline);
     const body = await buffer(response);
     const head = () => outgoing.writeHead(response.statusCode ?? 0, response.headers);

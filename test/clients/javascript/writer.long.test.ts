@@ -1,29 +1,28 @@
-// Calls that wait for the writer, and the errors of the ORMs, at this release and the previous one.
+// Calls that wait for the writer, and the errors of the ORMs.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
-import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { programOfCommit, releaseWithoutBulkSteps } from '#test/e2e/support/old-release.ts';
 import { Cluster } from '#test/harness/cluster.ts';
 import { timeoutMs } from '#test/harness/wait.ts';
 import { clients, installWithPrisma } from '#test/orms/install.ts';
 import { createEntriesSql } from '#test/orms/traffic.ts';
-import { connection } from '../../../clients/javascript/src/index.ts';
+import { type Client, connection } from '../../../clients/javascript/src/index.ts';
 import { runNodes } from './nodes.ts';
 import { Relay } from './relay.ts';
-import { type Client, connect, optionsOf } from './support.ts';
+import { functions, load, optionsOf } from './support.ts';
+
+const connect = functions.createClient;
 
 const deadlineMs = 3000;
 
 /** One node, at which a transaction keeps the writer for as long as the test wants. */
-const startNode = async (t: TestContext, program?: string): Promise<Cluster> => {
+const startNode = async (t: TestContext): Promise<Cluster> => {
   await installWithPrisma();
   const cluster = await Cluster.withoutNodes(1, 'db: { transactionBlockMs: 120000 }\n');
   t.after(() => cluster.remove());
-  await runNodes(cluster, [0], program);
+  await runNodes(cluster, [0]);
   await cluster.execute(0, [createEntriesSql]);
   return cluster;
 };
@@ -52,9 +51,12 @@ const behindTransaction = async <Result>(cluster: Cluster, work: () => Promise<R
 
 /** The code of each call, by the name of its row. Each client has written before. */
 const callsBehindTransaction = async (cluster: Cluster, ways: readonly Way[], callsEach = 1) => {
-  const calls = ways.map((way) => ({
+  const calls = ways.map((way, at) => ({
     way,
-    db: connect({ ...optionsOf(cluster), timeoutMs: deadlineMs }),
+    db: functions[at % 8 < 4 ? 'createClient' : 'connection']({
+      ...optionsOf(cluster),
+      timeoutMs: deadlineMs,
+    }),
   }));
   for (const { db } of calls) await db.execute(insert('before'));
   return behindTransaction(cluster, () =>
@@ -86,14 +88,14 @@ const checkLostResponse = async (cluster: Cluster): Promise<void> => {
   assert.equal(await countOf(cluster, 'lost'), 1);
 };
 
-const checkOrms = async (cluster: Cluster, release: 'this' | 'previous'): Promise<void> => {
+const checkOrms = async (cluster: Cluster): Promise<void> => {
   const { urls, token, ca } = optionsOf(cluster);
   const env = { DATABASE_URLS: urls.join(), DATABASE_TOKEN: token, DATABASE_CA: ca };
-  const args = ['errors.mjs', join(cluster.directory, 'local.db'), release];
+  const args = ['errors.mjs', join(cluster.directory, 'local.db')];
   await promisify(execFile)(process.execPath, args, { cwd: clients, env, timeout: timeoutMs });
 };
 
-test('at this release', async (t) => {
+test('at one node', async (t) => {
   const cluster = await startNode(t);
 
   await t.test('twenty clients behind a transaction are busy, and write nothing', async () => {
@@ -117,7 +119,6 @@ test('at this release', async (t) => {
     "a connection that is cut after BEGIN does not fail Prisma's transaction",
     async () => {
       using relay = await Relay.start(cluster);
-      const load = createRequire(join(clients, 'package.json'));
       const config = connection({ ...optionsOf(cluster), urls: relay.url });
       const adapter = new (load('@prisma/adapter-libsql/web').PrismaLibSql)(config);
       const prisma = new (load('@prisma/client').PrismaClient)({ adapter });
@@ -138,17 +139,5 @@ test('at this release', async (t) => {
     },
   );
 
-  await t.test('the ORMs get their usual errors', () => checkOrms(cluster, 'this'));
-});
-
-test('at 1.6', requiresCommit(releaseWithoutBulkSteps), async (t) => {
-  const cluster = await startNode(t, programOfCommit(releaseWithoutBulkSteps));
-
-  await t.test('a write that expires in the queue is unknown, and a BEGIN is not', async () => {
-    await checkLostResponse(cluster);
-    const codes = await callsBehindTransaction(cluster, [statement, batch, begin]);
-    assert.deepEqual(codes, ['OUTCOME_UNKNOWN', 'OUTCOME_UNKNOWN', 'UNREACHABLE']);
-  });
-
-  await t.test('the ORMs get their usual errors', () => checkOrms(cluster, 'previous'));
+  await t.test('the ORMs get their usual errors', () => checkOrms(cluster));
 });

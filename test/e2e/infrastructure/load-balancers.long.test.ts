@@ -12,6 +12,7 @@ import { setTimeout } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
 import { hashPassword } from '#security/auth/hash-password.ts';
+import { startCallers } from '#test/clients/javascript/callers.ts';
 import {
   balancerPortOf,
   behindBalancer,
@@ -154,6 +155,7 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
             .filter(({ kind, error }) => kind !== 'socket' || !error);
           return new Set(recent.map(({ kind }) => kind)).size === callKinds;
         });
+      const callers = await startCallers(subtest, { urls: `https://127.0.0.1:${port}`, token, ca });
       let longestStopMs = 0;
       const rounds = isFullSize && name === 'HAProxy' ? 10 : 1;
       try {
@@ -185,6 +187,7 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
         socket?.socket.terminate();
       }
 
+      await callers.stopAndCheck();
       const failures = calls.filter(({ error }) => error !== '');
       const longestMs = calls.reduce((longest, { ms }) => Math.max(longest, ms), 0);
       subtest.diagnostic(

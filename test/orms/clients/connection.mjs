@@ -31,6 +31,9 @@ export const application = {
   authToken: process.env.RESTRICTED_TOKEN ?? connection.authToken,
 };
 
+/** What an ORM gets for a configuration: that, or `{ client }`. own.mjs replaces `of`. */
+export const source = { of: async (config) => config };
+
 /** Too large for a double to hold exactly, but valid as a rowid. */
 export const largeInteger = 2n ** 62n + 1n;
 export const bytes = Uint8Array.of(0, 255, 1, 254);

@@ -2,9 +2,11 @@
 import { createClient } from '@libsql/client';
 import pg from 'pg';
 
+/** `config` is that of @libsql/client, or `{ client }`. */
 export const connectLibsql = (config) => {
-  const db = createClient(config);
+  const db = config.client ?? createClient(config);
   return {
+    config,
     execute: (statement) => db.execute(statement),
     batchInTransaction: async (statements) => {
       const tx = await db.transaction('write');

@@ -3,9 +3,10 @@ import assert from 'node:assert/strict';
 import { TransactionRollbackError } from 'drizzle-orm';
 import { drizzle } from 'drizzle-orm/libsql';
 import { blob, integer, sqliteTable } from 'drizzle-orm/sqlite-core';
-import { application, bytes, connection, largeInteger } from './connection.mjs';
+import { application, bytes, connection, largeInteger, source } from './connection.mjs';
 
-const db = drizzle({ connection: { ...application, intMode: 'bigint' } });
+const given = await source.of({ ...application, intMode: 'bigint' });
+const db = drizzle(given.client ? given : { connection: given });
 const item = sqliteTable('item', { id: integer().primaryKey(), data: blob({ mode: 'buffer' }) });
 await drizzle({ connection }).run('CREATE TABLE item(id INTEGER PRIMARY KEY, data BLOB)');
 

@@ -10,16 +10,24 @@ import { PrismaClient } from '@prisma/client';
 import { sql } from 'drizzle-orm';
 import { drizzle } from 'drizzle-orm/libsql/web';
 import { Kysely, sql as kyselySql } from 'kysely';
-import { connection, retrying, withExtendedCodes } from '../../../clients/javascript/src/index.ts';
+import {
+  connection,
+  createClient as createOwnClient,
+  LibsqlError,
+  retrying,
+  withExtendedCodes,
+} from '../../../clients/javascript/src/index.ts';
+import { openSockets, transports } from './transports.mjs';
 
-const [file, release] = process.argv.slice(2);
+const [file] = process.argv.slice(2);
 const { DATABASE_URLS: urls, DATABASE_TOKEN: token, DATABASE_CA: ca } = process.env;
 const config = connection({ urls, token, ca });
 const transactionOptions = { maxWait: 60_000, timeout: 60_000 };
 const prismaOf = (adapter) => new PrismaClient({ adapter, transactionOptions });
 const open = withExtendedCodes(createClient);
 
-const schema = `CREATE TABLE Author (id INTEGER PRIMARY KEY, name TEXT NOT NULL UNIQUE CHECK (name != ''),
+const schema = `DROP TABLE IF EXISTS Book; DROP TABLE IF EXISTS Author;
+  CREATE TABLE Author (id INTEGER PRIMARY KEY, name TEXT NOT NULL UNIQUE CHECK (name != ''),
     big BIGINT, data BLOB, active BOOLEAN DEFAULT true, created DATETIME);
   CREATE TABLE Book (id INTEGER PRIMARY KEY, title TEXT, authorId INTEGER REFERENCES Author);
   CREATE TRIGGER blank BEFORE INSERT ON Book WHEN NEW.title = 'blank'
@@ -33,11 +41,8 @@ const rows = {
   foreignKey: ['Book', { title: 'x', authorId: 99 }],
   notNull: ['Book', { title: 'blank', authorId: 1 }],
   check: ['Author', { name: '' }],
-  // Only the server's extended code tells these from the others.
-  ...(release !== 'previous' && {
-    primaryKey: ['Author', { id: 1, name: 'b' }],
-    trigger: ['Book', { title: 'forged', authorId: 1 }],
-  }),
+  primaryKey: ['Author', { id: 1, name: 'b' }],
+  trigger: ['Book', { title: 'forged', authorId: 1 }],
 };
 
 const insertOf = ([table, row]) =>
@@ -89,12 +94,16 @@ const errorsOf = async (client, prisma) => {
 
 const local = { url: `file:${file}` };
 const expected = await errorsOf(createLocalClient(local), prismaOf(new LocalPrismaLibSql(local)));
-const adapter = new PrismaLibSql(config);
-adapter.createClient = open;
-const actual = await errorsOf(open(config), prismaOf(adapter));
-assert.deepEqual(actual, expected);
+const prismaOn = (client) =>
+  prismaOf(Object.assign(new PrismaLibSql({ url: '' }), { createClient: () => client }));
+for (const { options, hasSocket } of transports) {
+  for (const client of [createOwnClient(options), open(connection(options))]) {
+    if (hasSocket) await openSockets(client);
+    assert.deepEqual(await errorsOf(client, prismaOn(client)), expected);
+  }
+}
 assert.deepEqual(
-  ['unique', 'foreignKey', 'notNull'].map((name) => actual[`prisma ${name} alone`].code),
+  ['unique', 'foreignKey', 'notNull'].map((name) => expected[`prisma ${name} alone`].code),
   ['P2002', 'P2003', 'P2011'],
 );
 
@@ -112,28 +121,50 @@ const faulty = {
     return new Response(error, { status: 500, headers: { 'content-type': 'application/json' } });
   },
 };
-const drizzleDb = drizzle({ connection: faulty });
-const kysely = new Kysely({ dialect: new LibsqlDialect(faulty) });
+
+/** The same for `createClient`. */
+const own = createOwnClient({ urls, token, ca });
+const faultyOwn = {
+  transaction: async (mode) => {
+    const tx = await own.transaction(mode);
+    const maybeFail = async (text) => {
+      if (!text.includes(fault.text) || fault.count-- <= 0) return;
+      await tx.rollback();
+      throw new LibsqlError({ code: fault.code, message: 'TRANSACTION_CLOSED: it says' });
+    };
+    return {
+      execute: (statement) => maybeFail(statement.sql).then(() => tx.execute(statement)),
+      commit: () => maybeFail('COMMIT').then(() => tx.commit()),
+      rollback: () => tx.rollback(),
+    };
+  },
+};
+
 const viaPrisma = (db) => (title) =>
   db.$transaction(async (tx) => {
     await tx.author.count();
     await tx.book.create({ data: { title, authorId: 1 } });
   });
+const viaDrizzle = (db) => (title) =>
+  db.transaction(async (tx) => {
+    await tx.run(sql`SELECT 1`);
+    await tx.run(insertOf(['Book', { title, authorId: 1 }]));
+  });
+const viaKysely = (db) => (title) =>
+  db.transaction().execute(async (tx) => {
+    await kyselySql`SELECT 1`.execute(tx);
+    await tx.insertInto('Book').values({ title, authorId: 1 }).execute();
+  });
 const transactions = {
-  drizzle: (title) =>
-    drizzleDb.transaction(async (tx) => {
-      await tx.run(sql`SELECT 1`);
-      await tx.run(insertOf(['Book', { title, authorId: 1 }]));
-    }),
-  kysely: (title) =>
-    kysely.transaction().execute(async (tx) => {
-      await kyselySql`SELECT 1`.execute(tx);
-      await tx.insertInto('Book').values({ title, authorId: 1 }).execute();
-    }),
+  drizzle: viaDrizzle(drizzle({ connection: faulty })),
+  kysely: viaKysely(new Kysely({ dialect: new LibsqlDialect(faulty) })),
   prisma: viaPrisma(prismaOf(new PrismaLibSql(faulty))),
-  'prisma with codes': viaPrisma(
-    prismaOf(Object.assign(new PrismaLibSql(faulty), { createClient: open })),
+  'prisma with codes': viaPrisma(prismaOn(open(faulty))),
+  'drizzle on createClient': viaDrizzle(drizzle({ client: faultyOwn })),
+  'kysely on createClient': viaKysely(
+    new Kysely({ dialect: new LibsqlDialect({ client: faultyOwn }) }),
   ),
+  'prisma on createClient': viaPrisma(prismaOn(faultyOwn)),
 };
 
 const callsOf = async (transaction, title, next) => {

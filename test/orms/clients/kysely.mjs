@@ -3,9 +3,11 @@ import assert from 'node:assert/strict';
 import { LibsqlDialect } from '@libsql/kysely-libsql';
 import { Kysely, sql } from 'kysely';
 import { Migrator } from 'kysely/migration';
-import { application, bytes, connection, largeInteger } from './connection.mjs';
+import { application, bytes, connection, largeInteger, source } from './connection.mjs';
 
-const db = new Kysely({ dialect: new LibsqlDialect({ ...application, intMode: 'bigint' }) });
+const dialectOf = async (config) =>
+  new LibsqlDialect(await source.of({ ...config, intMode: 'bigint' }));
+const db = new Kysely({ dialect: await dialectOf(application) });
 const up = ({ schema }) =>
   schema
     .createTable('pet')
@@ -13,7 +15,7 @@ const up = ({ schema }) =>
     .addColumn('data', 'blob')
     .execute();
 const provider = { getMigrations: async () => ({ pets: { up } }) };
-const owner = new Kysely({ dialect: new LibsqlDialect({ ...connection, intMode: 'bigint' }) });
+const owner = new Kysely({ dialect: await dialectOf(connection) });
 assert.ifError((await new Migrator({ db: owner, provider }).migrateToLatest()).error);
 
 const add = (to, id) => to.insertInto('pet').values({ id, data: bytes }).executeTakeFirst();

@@ -3,21 +3,22 @@ import assert from 'node:assert/strict';
 import { createClient } from '@libsql/client';
 import { PrismaLibSql } from '@prisma/adapter-libsql';
 import { PrismaClient } from '@prisma/client';
-import { application, bytes, connection, largeInteger } from './connection.mjs';
+import { application, bytes, connection, largeInteger, source } from './connection.mjs';
 
 const authorColumns = `id INTEGER NOT NULL PRIMARY KEY AUTOINCREMENT, name TEXT NOT NULL UNIQUE,
   big BIGINT, data BLOB, active BOOLEAN NOT NULL DEFAULT true,
   created DATETIME NOT NULL DEFAULT CURRENT_TIMESTAMP`;
-const migrations = createClient(connection);
+const owner = await source.of(connection);
+const migrations = owner.client ?? createClient(owner);
 await migrations.executeMultiple(`CREATE TABLE Author(${authorColumns});
   CREATE TABLE Book(id INTEGER NOT NULL PRIMARY KEY AUTOINCREMENT, title TEXT NOT NULL,
     authorId INTEGER NOT NULL REFERENCES Author ON DELETE CASCADE)`);
 
 const transactionOptions = { maxWait: 60_000, timeout: 60_000 };
-const db = new PrismaClient({
-  adapter: new PrismaLibSql({ ...application, intMode: 'bigint' }),
-  transactionOptions,
-});
+const given = await source.of({ ...application, intMode: 'bigint' });
+const adapter = new PrismaLibSql(given);
+if (given.client) adapter.createClient = () => given.client;
+const db = new PrismaClient({ adapter, transactionOptions });
 const ada = { name: 'a', big: largeInteger, data: bytes, active: false, created: new Date(1e12) };
 await db.author.create({ data: { ...ada, books: { create: [{ title: 'x' }, { title: 'y' }] } } });
 assert.deepEqual(await db.author.findFirst(), { id: 1, ...ada });

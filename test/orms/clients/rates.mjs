@@ -1,7 +1,9 @@
 // Measures one client, which its first argument names. tools/bench/clients.ts sends the jobs.
 import { createInterface } from 'node:readline';
+import { setTimeout } from 'node:timers/promises';
 import { connectBare } from '../../../tools/bench/bare-client.ts';
 import { connectLibsql, connectPostgres } from './drivers.mjs';
+import { pageSetup, pages } from './pages.mjs';
 import { drawTransaction, setupOf, statement } from './tpcb-statements.mjs';
 
 const [client, url] = process.argv.slice(2);
@@ -9,13 +11,11 @@ const { DATABASE_URLS: urls, DATABASE_TOKEN: token, DATABASE_CA: ca } = process.
 const concurrency = 64;
 const accounts = 100_000;
 
+const importOwn = () => import(`${process.env.CLIENT_SOURCES}/javascript/src/index.ts`);
+const options = { urls, token, ca, concurrency };
 const clients = {
-  connection: async () => {
-    const { connection } = await import(
-      `${process.env.CLIENT_SOURCES}/javascript/src/connection.ts`
-    );
-    return connectLibsql(connection({ urls, token, ca, concurrency }));
-  },
+  connection: async () => connectLibsql((await importOwn()).connection(options)),
+  createClient: async () => connectLibsql({ client: (await importOwn()).createClient(options) }),
   stock: () => connectLibsql({ url, authToken: token, concurrency }),
   bare: () => connectBare(url, token),
   postgres: () => connectPostgres(process.env.POSTGRES_URL),
@@ -28,6 +28,7 @@ const setup = [
   `CREATE TABLE rates (id ${key} PRIMARY KEY, n INT)`,
   'INSERT INTO rates (n) VALUES (0)',
   ...setupOf(accounts),
+  ...(client === 'postgres' ? [] : pageSetup),
 ];
 for (const sql of setup) await db.execute(statement(sql));
 
@@ -37,18 +38,24 @@ const inserts = Array.from({ length: 10_000 }, (_, at) => ({ ...insert, args: [a
 const workloads = {
   read: () => db.execute(read),
   insert: () => db.execute(insert),
-  transaction: () => db.transaction([read, insert, insert]),
+  result: () => db.execute(statement('SELECT * FROM tpcb_accounts')),
   tpcb: () => db.transaction(drawTransaction(accounts, 'statements')),
   'db.batch': () => db.batch(inserts),
   'tx.batch': () => db.batchInTransaction(inserts),
 };
 
 const runJob = async ({ workload, loops = 1, seconds }) => {
+  if (workload === 'rare')
+    return setTimeout(5000).then(() => runJob({ workload: 'read', seconds: 0 }));
+  workloads[workload] ??= await pages[workload](db.config);
   const startMs = performance.now();
   const startCpu = process.cpuUsage();
   let count = 0;
   const loop = async () => {
-    for (; performance.now() < startMs + 1000 * seconds; count++) await workloads[workload]();
+    do {
+      await workloads[workload]();
+      count += 1;
+    } while (performance.now() < startMs + 1000 * seconds);
   };
   await Promise.all(Array.from({ length: loops }, loop));
   const { user, system } = process.cpuUsage(startCpu);

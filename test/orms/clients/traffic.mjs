@@ -1,10 +1,23 @@
 // An application on stockadedb-client that never retries. Each ORM in its arguments inserts rows in
 // three ways, until standard input ends. test/orms/traffic.ts reads the line that each call prints.
 import { setTimeout } from 'node:timers/promises';
-import { connection } from '../../../clients/javascript/src/connection.ts';
+import { connection, createClient } from '../../../clients/javascript/src/index.ts';
+import { transports } from './transports.mjs';
 
-const { DATABASE_URLS: urls, DATABASE_TOKEN: token, DATABASE_CA: ca, PAUSE_MS } = process.env;
-const pauseMs = Number(PAUSE_MS);
+const pauseMs = Number(process.env.PAUSE_MS);
+const ownClients = transports.map(({ options }) => createClient(options));
+const configs = transports.map(({ options }) => connection(options));
+
+/** Its calls take both functions and both transports in turn. `stock` is an `@libsql/client`. */
+const clientWith = (stock) => {
+  const clients = [...ownClients, ...configs.map((config) => stock.createClient(config))];
+  let turn = Math.floor(Math.random() * clients.length);
+  const inTurn = (method) => [
+    method,
+    (...args) => clients[turn++ % clients.length][method](...args),
+  ];
+  return Object.fromEntries(['execute', 'batch', 'transaction'].map(inTurn));
+};
 
 /** Inserts twice, and stays open for long enough that faults often meet it. */
 const twice = async (insert) => {
@@ -15,11 +28,11 @@ const twice = async (insert) => {
 
 /** Each way takes the name of the call, and resolves to the rows that it has inserted. */
 const orms = {
-  drizzle: async (config) => {
+  drizzle: async () => {
     const { sql } = await import('drizzle-orm');
     const { drizzle } = await import('drizzle-orm/libsql');
     const { integer, sqliteTable, text } = await import('drizzle-orm/sqlite-core');
-    const db = drizzle({ connection: config });
+    const db = drizzle({ client: clientWith(await import('@libsql/client')) });
     const drawn = integer().default(sql`random() % 1000000000`);
     const entry = sqliteTable('Entry', { id: integer().primaryKey(), call: text(), drawn });
     const insert = (to, call) => to.insert(entry).values({ call }).returning();
@@ -31,10 +44,10 @@ const orms = {
   },
 
   // Kysely and Prisma have no call for libSQL's batches, so theirs insert several rows at once.
-  kysely: async (config) => {
-    const { LibsqlDialect } = await import('@libsql/kysely-libsql');
+  kysely: async () => {
+    const { LibsqlDialect, libsql } = await import('@libsql/kysely-libsql');
     const { Kysely } = await import('kysely');
-    const db = new Kysely({ dialect: new LibsqlDialect(config) });
+    const db = new Kysely({ dialect: new LibsqlDialect({ client: clientWith(libsql) }) });
     const insert = (to, ...rows) => to.insertInto('Entry').values(rows).returningAll().execute();
     return {
       statement: (call) => insert(db, { call }),
@@ -43,11 +56,13 @@ const orms = {
     };
   },
 
-  prisma: async (config) => {
+  prisma: async () => {
     const { PrismaLibSql } = await import('@prisma/adapter-libsql');
     const { PrismaClient } = await import('@prisma/client');
     const transactionOptions = { maxWait: 120_000, timeout: 120_000 };
-    const db = new PrismaClient({ adapter: new PrismaLibSql(config), transactionOptions });
+    const client = clientWith(await import('@libsql/client'));
+    const adapter = Object.assign(new PrismaLibSql({ url: '' }), { createClient: () => client });
+    const db = new PrismaClient({ adapter, transactionOptions });
     const insert = async (to, call) => [await to.entry.create({ data: { call } })];
     return {
       statement: (call) => insert(db, call),
@@ -63,9 +78,9 @@ const codeOf = (error) =>
 
 const describe = (error) => (error.cause ? `${error}: ${describe(error.cause)}` : String(error));
 
-const loop = async (orm, way, config) => {
+const loop = async (orm, way) => {
   // Kysely and Prisma run one call at a time, so each loop has its own instance.
-  const run = (await orms[orm](config))[way];
+  const run = (await orms[orm]())[way];
   for (let count = 0; !process.stdin.readableEnded; count++) {
     const call = `${orm} ${way} ${count}`;
     const startMs = performance.now();
@@ -81,8 +96,7 @@ const loop = async (orm, way, config) => {
 
 process.stdin.resume();
 await Promise.all(
-  process.argv.slice(2).flatMap((orm) => {
-    const config = connection({ urls, token, ca });
-    return ['statement', 'batch', 'transaction'].map((way) => loop(orm, way, config));
-  }),
+  process.argv
+    .slice(2)
+    .flatMap((orm) => ['statement', 'batch', 'transaction'].map((way) => loop(orm, way))),
 );

@@ -1,0 +1,126 @@
+// Turns the outcome of a call into the results or the error that `createClient` gives.
+
+import type { IntMode, ResultSet, Row, Value } from './api.ts';
+import type { Outcome } from './call.ts';
+import { LibsqlBatchError, LibsqlError } from './errors.ts';
+import type { EncodedValue, SqlError, StatementResult, StreamResponse } from './pipeline.ts';
+import type { BatchRequests } from './requests.ts';
+
+const incomplete: SqlError = {
+  code: 'OUTCOME_UNKNOWN',
+  message: 'The response lacks a result, so it is not known what was applied',
+};
+
+/** The response to one request of a pipeline. @throws LibsqlError */
+export const responseIn = (outcome: Outcome, position = 0): StreamResponse => {
+  if (!('results' in outcome)) throw new LibsqlError(outcome);
+  const { error, response } = outcome.results[position] ?? {};
+  if (error !== undefined || response === undefined) throw new LibsqlError(error ?? incomplete);
+  return response;
+};
+
+/** The result of a pipeline that begins with one statement. @throws LibsqlError; RangeError */
+export const resultIn = (outcome: Outcome, intMode: IntMode): ResultSet =>
+  resultSetFrom(responseIn(outcome).result, intMode);
+
+/**
+ * The results of a batch.
+ *
+ * @param namesStatement whether the error of a statement is a LibsqlBatchError
+ * @throws LibsqlError; RangeError
+ */
+export const resultsIn = (
+  outcome: Outcome,
+  { position, firstStep, count }: BatchRequests,
+  intMode: IntMode,
+  namesStatement = true,
+): ResultSet[] => {
+  const { step_results: results = [], step_errors: errors = [] } =
+    responseIn(outcome, position).result ?? {};
+  // The errors of what follows COMMIT say nothing about the batch.
+  for (const [step, error] of errors.slice(0, firstStep + count + 1).entries()) {
+    if (error === null) continue;
+    const index = step - firstStep;
+    const isNamed = namesStatement && index >= 0 && index < count;
+    throw isNamed ? new LibsqlBatchError(error, index) : new LibsqlError(error);
+  }
+  return Array.from({ length: count }, (_, at) => resultSetFrom(results[firstStep + at], intMode));
+};
+
+const resultSetFrom = (
+  result: Partial<StatementResult> | null | undefined,
+  intMode: IntMode,
+): ResultSet => {
+  const { cols, rows, affected_row_count: changes = 0, last_insert_rowid: rowid } = result ?? {};
+  if (cols === undefined || rows === undefined) throw new LibsqlError(incomplete);
+  const columns = cols.map(({ name }) => name ?? '');
+  return new DecodedResult(
+    columns,
+    cols.map(({ decltype }) => decltype ?? ''),
+    rows.map((values) => rowFrom(values, columns, intMode)),
+    changes,
+    typeof rowid === 'string' ? BigInt(rowid) : undefined,
+  );
+};
+
+class DecodedResult implements ResultSet {
+  columns: string[];
+  columnTypes: string[];
+  rows: Row[];
+  rowsAffected: number;
+  lastInsertRowid: bigint | undefined;
+
+  constructor(
+    columns: string[],
+    columnTypes: string[],
+    rows: Row[],
+    rowsAffected: number,
+    lastInsertRowid: bigint | undefined,
+  ) {
+    this.columns = columns;
+    this.columnTypes = columnTypes;
+    this.rows = rows;
+    this.rowsAffected = rowsAffected;
+    this.lastInsertRowid = lastInsertRowid;
+  }
+
+  toJSON(): unknown {
+    const { columns, columnTypes, rowsAffected } = this;
+    const rows = this.rows.map((row) => Array.from(row, jsonOf));
+    const lastInsertRowid = this.lastInsertRowid?.toString() ?? null;
+    return { columns, columnTypes, rows, rowsAffected, lastInsertRowid };
+  }
+}
+
+const jsonOf = (value: Value): unknown => {
+  if (typeof value === 'bigint') return String(value);
+  return typeof value === 'object' && value ? Buffer.from(value).toString('base64') : value;
+};
+
+/** Of two columns with one name, the first has it. */
+const rowFrom = (values: readonly EncodedValue[], names: readonly string[], intMode: IntMode) => {
+  const row = Object.defineProperty({}, 'length', { value: values.length }) as Row;
+  for (const [at, encoded] of values.entries()) {
+    const value = valueFrom(encoded, intMode);
+    const name = names[at] ?? '';
+    Object.defineProperty(row, at, { value });
+    if (!(name in row)) row[name] = value;
+    // A column may be called `__proto__`.
+    else if (!Object.hasOwn(row, name)) Object.defineProperty(row, name, { ...ordinary, value });
+  }
+  return row;
+};
+
+const ordinary = { enumerable: true, configurable: true, writable: true };
+
+const valueFrom = (encoded: EncodedValue, intMode: IntMode): Value => {
+  if (encoded.type === 'null') return null;
+  // A small Buffer is a view of a pool, which holds other data too.
+  if (encoded.type === 'blob') return new Uint8Array(Buffer.from(encoded.base64, 'base64')).buffer;
+  if (encoded.type !== 'integer' || intMode === 'string') return encoded.value;
+  if (intMode === 'bigint') return BigInt(encoded.value);
+  const number = Number(encoded.value);
+  if (Number.isSafeInteger(number)) return number;
+  const message = `The result has an integer that is too large for a number; set intMode to 'bigint'`;
+  throw Object.assign(new RangeError(message), { code: 'INTEGER_TOO_LARGE' });
+};

@@ -77,7 +77,10 @@ const responseOf = (outcome: Outcome): Response => {
   // The client calls only `json`, which spares it from parsing the results again. It is defined,
   // not assigned, because Hono replaces Response with a class whose methods are read-only.
   if ('results' in outcome)
-    return Object.defineProperty(new Response(), 'json', { value: async () => outcome });
+    return Object.defineProperty(new Response(), 'json', {
+      value: async () => outcome,
+      writable: true,
+    });
   const { code, message } = outcome;
   // The client makes a LibsqlError of a response with exactly this type, and any error status.
   const headers = { 'content-type': 'application/json' };

@@ -48,7 +48,7 @@ const carryingCodes =
       }
       return body;
     };
-    return Object.assign(response, { json });
+    return Object.defineProperty(response, 'json', { value: json });
   };
 
 /** Stockade 1.6 sends no extended code, but SQLite's message tells the kind of a constraint. */

@@ -123,7 +123,7 @@ def run(sql):
 def test_the_same_calls_have_the_same_effects(login, mode, series):
     expected = sqlite3.connect(":memory:")
     expected.execute("PRAGMA foreign_keys=ON")
-    actual = stockadedb.connect(**login)
+    actual = stockadedb.connect(**login, foreign_keys=True)
     with contextlib.closing(expected), contextlib.closing(actual):
         for connection in expected, actual:
             connection.executescript(SCHEMA)

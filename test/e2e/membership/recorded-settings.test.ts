@@ -5,7 +5,6 @@ import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { temporaryDirectory } from '#test/db/support.ts';
-import { untilArchived } from '#test/e2e/backup/stores.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
 import { programOfCommit, releaseWithKeysOff } from '#test/e2e/support/old-release.ts';
 import { RecordedLoad } from '#test/e2e/support/recorded-load.ts';
@@ -78,7 +77,7 @@ const upgradeAndRebuild = async (t: TestContext, areOn: boolean): Promise<void> 
     'CREATE TABLE child(id REFERENCES parent ON DELETE CASCADE)',
   ]);
   await assertKeys(old, 0, areOn);
-  await untilArchived(statusOf);
+  await eventually('no write waits', async () => (await statusOf()).archive.lag_entries === 0);
   await first.stop();
   cpSync(store, oldStore, { recursive: true });
   await first.serve(...settings);

@@ -41,7 +41,7 @@ const carryingCodes =
       }
       return body;
     };
-    return Object.assign(response, { json });
+    return Object.defineProperty(response, 'json', { value: json });
   };
 
 /** Changes the object itself, because its methods use private fields, which a proxy would lack. */

@@ -103,7 +103,9 @@ export class ClientCertificates {
     if (all) this.#trustedSequenceMin = this.#connections.acceptedTotal;
     for (const socket of this.#socketsWithCertificate) {
       const identity = this.identityOf(socket);
-      if (identity.kind === 'refused') this.#connections.revoke(socket);
+      // A new handshake may accept the same certificate, so its calls must not be told otherwise.
+      if (all) socket.destroy();
+      else if (identity.kind === 'refused') this.#connections.revoke(socket);
       // An open connection counts as a use, which spares each request this step.
       else if (identity.kind !== 'none') this.#expiring.noteUse(identity, this.#options.wallMs());
     }

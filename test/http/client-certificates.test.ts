@@ -19,6 +19,7 @@ import { httpsServerOptions } from '#security/tls/tls-options.ts';
 import { eventually } from '#test/harness/wait.ts';
 import { opensslPki } from '#test/security/tls/openssl-pki.ts';
 import { createAuthority, issueUser } from '#test/security/tls/test-pki.ts';
+import { CallClient } from './hrana/call-client.ts';
 import {
   basic,
   openTestApiServer,
@@ -147,6 +148,22 @@ test('REV-01 a certificate that expires on an open connection stops authenticati
   assert.equal((await send('GET', '/whoami', { identity })).status, 200);
   wallMs += 10 * 365 * 86_400_000;
   assert.equal((await send('GET', '/whoami', { identity })).status, 401);
+});
+
+test('a change of the CAs cuts a socket, and refuses no call of a certificate that is still valid', async (context) => {
+  const { apiServer, port, certificate } = await setUp(context);
+  const open = async (): Promise<CallClient> => {
+    const client = new CallClient(port, { ca: certificate.ca, ...identityOf('admin') });
+    context.after(() => client.socket.terminate());
+    assert.equal(await client.opened, 'open');
+    return client;
+  };
+  const call = ({ post }: CallClient) => post('{"requests":[]}', { 'idempotency-key': 'a' });
+  const client = await open();
+  apiServer.sweepCertificates(true);
+  assert.equal((await call(client)).status, 0);
+  assert.equal(await client.closed, '1006');
+  assert.equal((await call(await open())).status, 200);
 });
 
 const dayMs = 86_400_000;

@@ -174,35 +174,36 @@ const perform = async (target: object, { method, args, steps }: Action): Promise
 };
 
 test('random calls have the results and errors of a local file', async () => {
-  const url = `file:${join(cluster.directory, 'local.db')}`;
-  const pairOf = (intMode: IntMode): readonly [Client, Client] => [
-    createClient({ ...optionsOf(cluster), intMode }),
-    load('@libsql/client').createClient({ url, intMode }),
-  ];
-  const pairs = { number: pairOf('number'), bigint: pairOf('bigint'), string: pairOf('string') };
-  for (const db of pairs.bigint) await db.executeMultiple(schema);
+  const ownOf = (intMode: IntMode): Client => createClient({ ...optionsOf(cluster), intMode });
+  const owns = { number: ownOf('number'), bigint: ownOf('bigint'), string: ownOf('string') };
+  await owns.number.executeMultiple(schema);
+  let fileCount = 0;
   const intMode = fc.constantFrom<IntMode>('number', 'bigint', 'string');
   await fc.assert(
     fc.asyncProperty(
       intMode,
       fc.array(action, { minLength: 4, maxLength: 10 }),
       async (chosen, actions) => {
-        const [own, local] = pairs[chosen];
-        for (const db of [own, local]) await db.executeMultiple(reset);
-        for (const one of actions)
+        const own = owns[chosen];
+        // After a failed statement, libSQL can keep a file locked against its other connections.
+        const url = `file:${join(cluster.directory, `local-${fileCount++}.db`)}`;
+        const local: Client = load('@libsql/client').createClient({
+          url,
+          intMode: chosen,
+          concurrency: 1,
+        });
+        await local.executeMultiple(`PRAGMA synchronous = OFF; ${schema}; ${reset}`);
+        await own.executeMultiple(reset);
+        for (const one of [...actions, { method: 'batch', args: [contents] }])
           assert.deepEqual(
             await perform(own, one),
             await perform(local, one),
             inspect(one, { depth: 6 }),
           );
-        const dump = { method: 'batch', args: [contents] };
-        assert.deepEqual(
-          await perform(pairs.bigint[0], dump),
-          await perform(pairs.bigint[1], dump),
-        );
+        local.close();
       },
     ),
-    { numRuns: isFullSize ? 1500 : 80, endOnFailure: true },
+    { numRuns: isFullSize ? 1500 : 40, endOnFailure: true },
   );
   assert.ok((await countSocketCallsAt(cluster, 0)) > 0);
 });

@@ -61,7 +61,8 @@ test('the tarball installs alone, and works as the guide says, in CommonJS and b
   await runExample(`${exampleWith('authToken')}await db.execute('SELECT * FROM note');`, variables);
 
   // As in Jest, `require` cannot load an ES module.
-  await checkRuntime(cluster, project, [process.execPath, '--no-require-module'], 'app.cjs');
+  await checkRuntime(cluster, project, [process.execPath, '--no-require-module'], 'app.cjs', false);
+  await checkRuntime(cluster, project, [process.execPath], 'app.mjs');
 
   const uses = `import * as stock from '@libsql/client/web';
     import { connection, retrying, withExtendedCodes } from 'stockadedb-client';

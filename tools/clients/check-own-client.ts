@@ -42,7 +42,7 @@ const checks: Readonly<Record<string, () => unknown>> = {
   node: () => checkRuntime(cluster, project, [program], 'app.mjs'),
   bun: () => checkRuntime(cluster, project, [program], 'app.mjs'),
   deno: () => checkRuntime(cluster, project, [program, 'run', '--allow-all'], 'app.mjs'),
-  nock: () => checkRuntime(cluster, project, [process.execPath], 'app.cjs'),
+  nock: () => checkRuntime(cluster, project, [process.execPath], 'app.cjs', false),
   jest: () => {
     // Jest runs CommonJS, and leaves installed packages as they are.
     const source = testOfGuide().replace(/import (.+) from (.+);/g, 'const $1 = require($2);');

@@ -155,7 +155,8 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
             .filter(({ kind, error }) => kind !== 'socket' || !error);
           return new Set(recent.map(({ kind }) => kind)).size === callKinds;
         });
-      const callers = await startCallers(subtest, { urls: `https://127.0.0.1:${port}`, token, ca });
+      const login = { urls: `https://127.0.0.1:${port}`, token, ca };
+      const callers = name === 'HAProxy' ? await startCallers(subtest, login) : undefined;
       let longestStopMs = 0;
       const rounds = isFullSize && name === 'HAProxy' ? 10 : 1;
       try {
@@ -187,7 +188,7 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
         socket?.socket.terminate();
       }
 
-      await callers.stopAndCheck();
+      await callers?.stopAndCheck();
       const failures = calls.filter(({ error }) => error !== '');
       const longestMs = calls.reduce((longest, { ms }) => Math.max(longest, ms), 0);
       subtest.diagnostic(

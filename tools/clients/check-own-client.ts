@@ -54,7 +54,8 @@ const checks: Readonly<Record<string, () => unknown>> = {
     run(process.execPath, program, 'run', '--globals');
   },
   esbuild: () => {
-    writeFileSync(join(project, 'app.mjs'), application);
+    // The command is for an ORM, which imports that package.
+    writeFileSync(join(project, 'app.mjs'), `import '@libsql/client/web';\n${application}`);
     run('sh', '-c', exampleWith('esbuild', 'sh'));
     rmSync(join(project, 'node_modules'), { recursive: true });
     assert.match(run(process.execPath, 'bundle.mjs'), /text: 'hello'/);

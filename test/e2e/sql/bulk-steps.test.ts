@@ -145,7 +145,8 @@ const compare = async (
   };
   const db = new Database(file);
   db.exec('PRAGMA synchronous = OFF; PRAGMA foreign_keys = ON; BEGIN');
-  await send(execute('BEGIN'));
+  // Without an INSERT before it, last_insert_rowid() is refused.
+  await send(execute('BEGIN'), execute('INSERT INTO log SELECT 1 WHERE 0'));
   for (const steps of batches) {
     const actual = describeBatch(await send(batchOf(steps)));
     const withSql = (result: string, index: number) => `${steps[index]?.sql}: ${result}`;

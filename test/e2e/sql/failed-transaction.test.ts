@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
 import { programOfCommit } from '#test/e2e/support/old-release.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
-import { Cluster, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
+import { Cluster, keysOff, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
 
 process.umask(0o077);
 
@@ -22,7 +22,10 @@ test(
   'beside 1.7, the leader decides whether a failed transaction continues, and the replicas agree',
   requiresCommit(releaseThatContinues),
   async (t) => {
-    const cluster = await Cluster.withoutNodes(2, `raft: { electionMs: ${steadyElectionMs} }\n`);
+    const cluster = await Cluster.withoutNodes(
+      2,
+      `${keysOff}raft: { electionMs: ${steadyElectionMs} }\n`,
+    );
     t.after(() => cluster.remove());
     cluster.node(0).start();
     cluster.node(1).startWith({ program: programOfCommit(releaseThatContinues) });

@@ -56,7 +56,12 @@ interface Received {
   readonly isOnSocket: boolean;
 }
 
-type Respond = (reply: NodeError | string, pipeline: string, number: number | undefined) => void;
+interface Answer {
+  readonly reply: NodeError | string;
+  readonly pipeline: string;
+  /** That of its mark, if it has one. */
+  readonly number?: number;
+}
 
 /** In the SQL with which a client makes itself open its sockets. */
 export const warmUpText = 'warm-up';
@@ -132,9 +137,8 @@ export class ScriptedServer implements Disposable {
     // A kept connection would outlive the server, and a request on it would count as sent.
     if (closesAtEnd) response.setHeader('connection', 'close');
     if (method === 'GET') return this.#serveProbe(request, response);
-    this.#answer({ path, headers, body: await text(request), isOnSocket: false }, (...reply) =>
-      sendReply(response, ...reply),
-    );
+    const body = await text(request);
+    sendReply(response, this.#answer({ path, headers, body, isOnSocket: false }));
   }
 
   /** Records each call as the request that it stands for. */
@@ -153,31 +157,29 @@ export class ScriptedServer implements Disposable {
         'stockade-mark': head.mark,
         'stockade-repeat': head.repeat === true ? '1' : undefined,
       };
-      const received = { path: '/v3/repeatable', headers, body, isOnSocket: true };
-      this.#answer(received, (reply, ...rest) => {
-        sendOnSocket(socket, id, reply, ...rest);
-        if (!this.#server.listening && reply !== 'hang') socket.close();
-      });
+      const answer = this.#answer({ path: '/v3/repeatable', headers, body, isOnSocket: true });
+      sendOnSocket(socket, id, answer);
+      if (!this.#server.listening && answer.reply !== 'hang') socket.close();
     });
   }
 
-  #answer(received: Received, respond: Respond): void {
+  #answer(received: Received): Answer {
     const { hasPrelude, closesAtEnd, replies } = this.#script;
     const { body, headers } = received;
     const key = headers['idempotency-key'];
-    if (body.includes(warmUpText)) return respond('ok', body, undefined);
+    if (body.includes(warmUpText)) return { reply: 'ok', pipeline: body };
     if (hasPrelude && this.#preludeKey === undefined) {
       this.#preludeKey = key;
-      return respond('ok', body, 0);
+      return { reply: 'ok', pipeline: body, number: 0 };
     }
     if (key === this.#preludeKey) this.faults.push('two calls share a key');
     const isOver = this.attempts.length >= replies.length;
     const isOtherCall = key !== this.attempts[0]?.headers['idempotency-key'];
     if (isOver && isOtherCall && !body.includes('INSERT') && !body.includes('COMMIT'))
-      return respond('ok', body, 0);
+      return { reply: 'ok', pipeline: body, number: 0 };
     const number = this.attempts.push(received);
     if (closesAtEnd && number === replies.length) this.#server.close();
-    respond(replies[number - 1] ?? 'proxy 400', body, number);
+    return { reply: replies[number - 1] ?? 'proxy 400', pipeline: body, number };
   }
 
   async #serveProbe({ headers }: IncomingMessage, response: ServerResponse): Promise<void> {
@@ -195,7 +197,7 @@ export class ScriptedServer implements Disposable {
 }
 
 /** The whole response, of which some replies send less. */
-const responseOf = (reply: NodeError | string, pipeline: string, number: number | undefined) => {
+const responseOf = ({ reply, pipeline, number }: Answer) => {
   const mark = number === undefined ? undefined : `mark-${number}`;
   if (typeof reply !== 'string') {
     const { status, ...fields } = reply;
@@ -213,8 +215,9 @@ const responseOf = (reply: NodeError | string, pipeline: string, number: number 
 /** It ends as the whole does, so only parsing shows that something is missing. */
 const partOf = (body: string): string => body.slice(0, body.indexOf('}') + 1);
 
-const sendReply = (response: ServerResponse, ...[reply, ...rest]: Parameters<Respond>): void => {
-  const { status, mark, body } = responseOf(reply, ...rest);
+const sendReply = (response: ServerResponse, answer: Answer): void => {
+  const { reply } = answer;
+  const { status, mark, body } = responseOf(answer);
   const headers =
     mark === undefined
       ? { location: '/elsewhere' }
@@ -231,8 +234,9 @@ const sendReply = (response: ServerResponse, ...[reply, ...rest]: Parameters<Res
   }
 };
 
-const sendOnSocket = (socket: WebSocket, id: number, ...[reply, ...rest]: Parameters<Respond>) => {
-  const { body, ...head } = responseOf(reply, ...rest);
+const sendOnSocket = (socket: WebSocket, id: number, answer: Answer): void => {
+  const { reply } = answer;
+  const { body, ...head } = responseOf(answer);
   const part = `{"id":${id}}\n${partOf(body)}`;
   if (reply === 'reset') socket.terminate();
   else if (reply === 'cut') socket.send(part, () => socket.terminate());

@@ -161,9 +161,9 @@ test('a change of the CAs cuts a socket, and refuses no call of a certificate th
   const call = ({ post }: CallClient) => post('{"requests":[]}', { 'idempotency-key': 'a' });
   const client = await open();
   apiServer.sweepCertificates(true);
-  assert.equal((await call(client)).status, 0);
+  assert.match((await call(client)).text, /"closed"/);
   assert.equal(await client.closed, '1006');
-  assert.equal((await call(await open())).status, 200);
+  assert.match((await call(await open())).text, /"results"/);
 });
 
 const dayMs = 86_400_000;

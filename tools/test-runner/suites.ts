@@ -29,6 +29,7 @@ const systemTests = [
 /** Tests that assert on deadlines or on who leads. A node that gets no CPU loses its leadership. */
 const timeSensitiveTests = [
   'clients/javascript/failover',
+  'clients/javascript/socket',
   'clients/javascript/writer',
   'clients/python/failover',
   'clients/python/module',

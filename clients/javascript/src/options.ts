@@ -55,7 +55,7 @@ export interface ConnectionOptions {
   readonly timeoutMs?: number | undefined;
   /** How many reads run at once outside transactions, and how many writes. 20 by default. */
   readonly concurrency?: number | undefined;
-  /** Is told of repeats, changes of leader, and sockets that cannot be opened. Its errors are ignored. */
+  /** Is told of repeats, changes of leader, and failed handshakes. Its errors are ignored. */
   readonly onEvent?: ((event: ConnectionEvent) => unknown) | undefined;
 }
 

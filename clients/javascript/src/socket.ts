@@ -211,14 +211,17 @@ export class CallSocket {
     this.#noteSign();
     const lineEnd = message.indexOf(0x0a);
     const head = headFrom(message.toString('utf8', 0, lineEnd));
-    if (head === undefined) return this.close('a message on the socket is not from a node');
-    const { id = 0, status, mark } = head;
-    if (head.retire === true) return this.retire();
+    if (head === undefined) this.close('a message on the socket is not from a node');
+    else if (head.retire === true) this.retire();
+    else this.#receivePart(head, message.subarray(lineEnd + 1));
+  }
+
+  #receivePart({ id = 0, status, mark }: Head, part: Buffer): void {
     const parts = this.#calls.get(id)?.parts;
     if (parts === undefined) return;
-    const last = message.subarray(lineEnd + 1);
-    if (status === undefined) return void parts.push(last);
-    const body = status === 200 && parts.length > 0 ? Buffer.concat([...parts, last]) : last;
+    parts.push(part);
+    if (status === undefined) return;
+    const body = status === 200 && parts.length > 1 ? Buffer.concat(parts) : part;
     this.#settle(id, { kind: 'reply', status, mark, body });
   }
 

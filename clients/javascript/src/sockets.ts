@@ -77,9 +77,9 @@ export class Sockets {
     for (const socket of sockets) {
       if (serves(socket, endpoint, credential) && (socket.isOpening || socket.isAvailable)) return;
     }
-    if (sockets.size < socketsMax) return this.#open(sockets, endpoint, credential);
+    if (sockets.size < socketsMax) this.#open(sockets, endpoint, credential);
     // An application may never end a transaction.
-    for (const socket of sockets) if (socket.silentMs > forgottenMs) socket.close();
+    else for (const socket of sockets) if (socket.silentMs > forgottenMs) socket.close();
   }
 
   /** Each socket closes after its last call and its transaction. */

@@ -6,7 +6,7 @@ import { isFullSize } from '#test/support/full-size.ts';
 import type { Client, ConnectionOptions } from '../../../clients/javascript/src/index.ts';
 import { functions } from './support.ts';
 
-/** It leaves a node that starts some CPU time, and is far too short for a socket to count as idle. */
+/** It leaves some CPU time to a node that starts. No socket becomes idle in so short a time. */
 const pauseMs = isFullSize ? 0 : 150;
 
 const insert = 'INSERT INTO callers VALUES (?)';

@@ -7,7 +7,7 @@ const way = "SELECT 'over HTTPS'";
 for (let ways = ''; ways !== 'on a socket,on a socket'; ) {
   const tx = await db.transaction('read');
   const results = [await db.execute(way), await tx.execute(way)];
-  ways = results.map(({ rows }) => rows[0]?.[0]).join();
+  ways = results.map(({ rows }) => rows[0]?.[0] as string).join();
   if (ways.includes('HTTPS')) await tx.rollback();
 }
 process.stdout.write(process.getActiveResourcesInfo().join());

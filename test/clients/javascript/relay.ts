@@ -154,17 +154,21 @@ export class Relay implements Disposable {
           socket.calls.push(String(message));
           node.send(this.rewrite(String(message)));
         });
-        node.on('message', (message: Buffer) => this.#passReply(socket, String(message)));
+        node.on('message', (message: Buffer) =>
+          (socket.divert ?? ((text) => this.#passReply(socket, text)))(String(message)),
+        );
       }),
     );
   }
 
-  #passReply({ client, calls, divert }: RelayedSocket, message: string): void {
-    if (divert !== undefined) return divert(message);
+  #passReply({ client, calls }: RelayedSocket, message: string): void {
     const holder = this.#holder;
     const [, id] = /^\{"id":(\d+),"status":200/.exec(message) ?? [];
     const call = holder && calls.findLast((one) => one.startsWith(`{"id":${id},`));
-    if (!call || !holder?.pattern.test(call)) return client.send(message);
+    if (!call || !holder?.pattern.test(call)) {
+      client.send(message);
+      return;
+    }
     this.#holder = undefined;
     holder.resolve({
       cut: () => client.send(message.slice(0, -9), { fin: false }, () => client.terminate()),

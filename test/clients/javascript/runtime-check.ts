@@ -42,8 +42,8 @@ const application = `(async () => {
 })();`;
 
 /**
- * Runs an application that loses a response, logs in with a certificate, opens a socket, and meets a
- * wrong CA and a wrong host name, with each function. With `app.cjs`, nock mocks another host.
+ * Runs an application that loses a response, logs in with a certificate, opens a socket, and meets
+ * a wrong CA and a wrong host name, with each function. With `app.cjs`, nock mocks another host.
  *
  * @param project has the package, `@libsql/client` and nock installed
  * @param command runs a file

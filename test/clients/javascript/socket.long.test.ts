@@ -258,10 +258,8 @@ test('a transaction commits beside an unread result of 100 MB, and 100 writes th
   await tx.commit();
   shared.node.resume();
   const [{ rows }] = await Promise.all([read, ...writes]);
-  assert.equal(
-    rows.filter((row) => row[0] === rows[0]?.[0]).length * String(rows[0]?.[0]).length,
-    1e8,
-  );
+  const text = 'x'.repeat(100_000);
+  assert.equal(rows.filter((row) => row[0] === text).length, 1000);
   assert.equal(await countOf('beside*'), 102);
 });
 

@@ -1,5 +1,5 @@
-// The options of stockadedb-client for each transport. At the name `localhost`, a handshake gets the
-// 404 of a node without sockets, so those calls go over HTTPS.
+// The options of stockadedb-client for each transport. At the name `localhost`, a handshake gets
+// the 404 of a node without sockets, so those calls go over HTTPS.
 import https from 'node:https';
 import { setTimeout } from 'node:timers/promises';
 

@@ -16,7 +16,7 @@ import { median } from './timing.ts';
 export interface ClientOptions {
   readonly seconds: number;
   readonly rounds: number;
-  /** Seconds of each workload for each client, before any is measured. */
+  /** Seconds of each workload for each client, at least, before any is measured. */
   readonly warmUp: number;
   readonly only: string;
   readonly postgres?: string;
@@ -52,6 +52,8 @@ interface Subject {
   readonly name: string;
   /** Its name in rates.mjs. */
   readonly client: string | undefined;
+  /** Undefined for PostgreSQL. */
+  readonly deployment: Deployment | undefined;
   readonly measure: (job: Job, seconds: number) => Promise<Run>;
 }
 
@@ -192,7 +194,7 @@ const startSubject = async (
     const serverMicroseconds = serverTimes().map((time, at) => time - (before[at] ?? 0));
     return { ...result, serverMicroseconds };
   };
-  return { name, client: args[1], measure };
+  return { name, client: args[1], deployment: isPostgres ? undefined : database, measure };
 };
 
 /** Returns a function that reads the totals for `Run.serverMicroseconds`. */
@@ -215,6 +217,18 @@ const serverTimesPerCall = (runs: readonly Run[]): readonly number[] => {
 const takesPart = ({ client = '' }: Subject, job: Job): boolean =>
   job.clients?.includes(client) ?? true;
 
+/** Nodes get faster for minutes, so each cluster gets the same time, however many share it. */
+const warmUpAll = async (subjects: readonly Subject[], job: Job, seconds: number) => {
+  const sharersOf = ({ deployment }: Subject): number =>
+    subjects.filter((other) => other.deployment === deployment).length;
+  const most = Math.max(...subjects.map(sharersOf));
+  for (const subject of subjects)
+    await subject.measure(
+      job,
+      subject.deployment ? (seconds * most) / sharersOf(subject) : seconds,
+    );
+};
+
 /** Yields the figures of each job, in the order of `subjects`. */
 async function* measureJobs(
   subjects: readonly Subject[],
@@ -224,7 +238,11 @@ async function* measureJobs(
   // Of the jobs of a workload, that with the most calls at once warms up fastest.
   const busiest = jobs.toSorted((left, right) => (left.loops ?? 1) - (right.loops ?? 1));
   for (const job of new Map(busiest.map((one) => [one.workload, one])).values())
-    for (const subject of subjects) if (takesPart(subject, job)) await subject.measure(job, warmUp);
+    await warmUpAll(
+      subjects.filter((subject) => takesPart(subject, job)),
+      job,
+      warmUp,
+    );
   for (const job of jobs) {
     const cells = subjects.map((subject) => ({ subject, runs: [] as Run[] }));
     for (let round = 0; round < rounds; round++) {

@@ -8,6 +8,9 @@ import { type FileSystem, systemErrorCode, systemFiles } from './file-system.ts'
 /** The largest file read is /proc/PID/status, at about 1,500 bytes. */
 const procBytesMax = 8192;
 
+/** Serves all reads, which are synchronous. A node reads often while a statement is slow. */
+const scratch = Buffer.alloc(procBytesMax);
+
 /** USER_HZ, which is the same on all supported architectures. */
 const ticksPerSecond = 100;
 
@@ -15,8 +18,7 @@ const ticksPerSecond = 100;
 export const readProcFile = (path: string, files: FileSystem): string => {
   try {
     using file = files.open(path, 'read');
-    const text = Buffer.alloc(procBytesMax);
-    return text.toString('latin1', 0, file.read(text, 0));
+    return scratch.toString('latin1', 0, file.read(scratch, 0));
   } catch {
     return '';
   }

@@ -35,6 +35,7 @@ import {
   readPrivateText,
   removeBootstrap,
 } from '#config/data-directory/node-files.ts';
+import { writeReleaseMarker } from '#config/data-directory/release-marker.ts';
 import { openPeerMaterial } from '#config/data-directory/tls-material.ts';
 import { chosenSettings } from '#config/recorded-settings.ts';
 import { acquireDataLock } from '#db/storage/data-lock.ts';
@@ -160,6 +161,7 @@ export const startServer = async (options: ServerOptions): Promise<Server> => {
   if (store !== undefined) readNodeStore(store, config.node, outsideFiles.storeFile);
   // The writer changes the database as it opens it, which is before the log is opened.
   refuseNewerLog(files, join(config.node.data, 'raft'));
+  writeReleaseMarker(config.node.data, files);
 
   // Start the writer and Raft.
   await using onFailure = new AsyncDisposableStack();

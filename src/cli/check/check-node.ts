@@ -37,6 +37,7 @@ import { checkAdvertisedHost, checkAuthority } from './check-certificates.ts';
 import type { RunningNode } from './check-cluster.ts';
 import { type CheckLine, checkLine, failedLine } from './check-line.ts';
 import { checkBackupStore, checkRestoreSource } from './check-stores.ts';
+import { checkUpgrade } from './check-upgrade.ts';
 
 export interface CheckReport {
   readonly lines: readonly CheckLine[];
@@ -256,6 +257,7 @@ export const checkNode = async (options: CheckOptions): Promise<CheckReport> => 
       checkConfinement(config),
       ...(await checkPorts(options)),
       time,
+      ...(identity === undefined ? [] : checkUpgrade(config, identity, auth.value, files)),
     ],
   };
 };

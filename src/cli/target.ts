@@ -15,7 +15,7 @@ import { requirePrivateDirectory } from './found-directory.ts';
 /** Where `init` and `join` create a node, and where `up` creates a cluster. */
 export const defaultDirectories = { node: './stockade', up: './stockade-data' } as const;
 
-/** Three spellings of one option. Before 1.3, each command had only one of them. */
+/** Three spellings of one option. */
 export type TargetOptions = {
   readonly [Name in 'data' | 'config' | 'server']?: string | undefined;
 };

@@ -2,7 +2,6 @@
 // directory can connect, so there is no further authentication.
 
 import type { UserField } from '#base/identity/certificate-uri.ts';
-import type { Ability } from './abilities.ts';
 import type { DeniedRecord, MemberRecord } from './member.ts';
 
 /** Large enough for a 1 MiB auth file. */
@@ -17,8 +16,6 @@ export interface AdminMember {
   readonly role: 'voter' | 'learner' | 'read-replica';
   /** It is connected to this node, or is this node. */
   readonly up: boolean;
-  /** What it announced. Absent unless it is up. `stockade deny` of 1.6 reads it. */
-  readonly abilities?: readonly Ability[];
   /** Present if the member is on the deny list. */
   readonly denied?: boolean;
   readonly keyPin: string;
@@ -55,8 +52,8 @@ export interface AdminStatus {
   readonly notReadyReason?: string;
   /** Absent unless backups are configured. The lag is null without a recent report of a leader. */
   readonly archive?: { readonly archivedIndex: number; readonly lagSeconds: number | null };
-  /** The disk of the data directory. Nodes before 1.5 do not say. */
-  readonly disk?: {
+  /** The disk of the data directory. */
+  readonly disk: {
     readonly freeBytes: number;
     readonly totalBytes: number;
     /** Writes are refused with less free space than this. */
@@ -127,15 +124,13 @@ export interface DenyContext {
   readonly users: string;
   /** The node's `http.certificateUser`. */
   readonly certificateUser: UserField | undefined;
-  /** Whether `http.clientCa` may have a CA that is not built in. Absent in 1.6. */
-  readonly trustsOtherCa?: boolean;
+  /** Whether `http.clientCa` may have a CA that is not built in. */
+  readonly trustsOtherCa: boolean;
 }
 
 /** The committed deny list, and the members that may not enforce it. */
 export interface DenialsInForce {
   readonly denied: readonly DeniedRecord[];
-  /** Always empty. The commands of 1.6 fail without it. */
-  readonly outdated?: readonly never[];
   /** The members that have not confirmed the list. */
   readonly unconfirmed: readonly string[];
 }

@@ -36,7 +36,7 @@ import type { BeginAttempt } from './write-request.ts';
 /** Consistency of a read; `auto` is resolved before anything is forwarded. */
 export type Level = 'none' | 'weak' | 'linearizable' | 'strong';
 
-/** In the order of ForwardRequest.Kind in forward.proto, which starts at 1. Append only. */
+/** In the order of ForwardRequest.Kind in forward.proto, from 1 to 16. */
 export const forwardKinds = [
   'execute',
   'query',
@@ -58,16 +58,11 @@ export const forwardKinds = [
 
 export type ForwardKind = (typeof forwardKinds)[number];
 
-/** `KIND_MARKED_REQUEST`, as which a follower that runs 1.6 forwards a `request` with a mark. */
-const markedRequestKind = 17;
-
 /** `KIND_BULK_STEP`, a `transaction-run` with `isBulk`. */
 const bulkStepKind = 18;
 
-const kindFrom = (number: number): ForwardKind | undefined => {
-  if (number === bulkStepKind) return 'transaction-run';
-  return number === markedRequestKind ? 'request' : forwardKinds[number - 1];
-};
+const kindFrom = (number: number): ForwardKind | undefined =>
+  number === bulkStepKind ? 'transaction-run' : forwardKinds[number - 1];
 
 /** An API server: the name of its node, and its number there. */
 export interface Holder {
@@ -152,7 +147,7 @@ export interface ForwardRequest extends Sql, SqlOverrides {
   readonly isBulk?: boolean | undefined;
   /** See `SqlRequest`. A leader that runs 1.7 ignores it. */
   readonly guardsReplace?: boolean | undefined;
-  /** See `WriteRequest`. A leader that runs 1.6 ignores both. */
+  /** See `WriteRequest`. */
   readonly startWithinMs?: number | undefined;
   readonly attempt?: BeginAttempt | undefined;
   /** Whole milliseconds. 0 selects the leader's default. */

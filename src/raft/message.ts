@@ -78,9 +78,9 @@ export interface NodeReport {
   readonly isFull: boolean;
   /** For how long its database has been applying the next entries. */
   readonly applyingMs: number;
-  /** The names of its faults. A node of 1.6 lists none. */
+  /** The names of its faults. */
   readonly faults: readonly string[];
-  /** Bit N is set if it is connected to voter N. A node of 1.6 sets none. */
+  /** Bit N is set if it is connected to voter N. */
   readonly reachedVoters: number;
 }
 

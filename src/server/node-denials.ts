@@ -72,7 +72,7 @@ export class NodeDenials {
     };
     await pollUntil(isEnforced, confirmTimeoutMs, effects.clock);
     await pollUntil(() => !this.#denied.some(isAboutToPass), confirmTimeoutMs, effects.clock);
-    return { denied: this.#denied, outdated: [], unconfirmed };
+    return { denied: this.#denied, unconfirmed };
   }
 
   #apply(denied: readonly DeniedRecord[]): void {

@@ -198,7 +198,6 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
         name: record.name,
         apiUrl: record.apiUrl,
         peerAddress: record.peerAddress,
-        takesBulkSteps: members.abilitiesOf(record.name).includes('bulk-steps'),
       },
       commitIndex: raft.commitIndex,
       appliedIndex: feed.appliedIndex,

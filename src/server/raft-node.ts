@@ -213,13 +213,11 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     respondToIntroduction(socket, authenticated, (contact) => addresses.respond(contact)),
   );
   const formatSwitch = new FormatSwitch({
-    self,
     raft,
     members,
     records,
     configurations,
     tasks,
-    transport,
     feed,
     supervisor,
     log,

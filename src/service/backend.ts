@@ -168,10 +168,7 @@ export interface NodeView {
 }
 
 /** The leader's name, URL and peer address. */
-export interface LeaderView extends Pick<MemberRecord, 'name' | 'apiUrl' | 'peerAddress'> {
-  /** Whether it is known to run 1.7 or later. See protocol/bulk-step.ts. */
-  readonly takesBulkSteps?: boolean;
-}
+export type LeaderView = Pick<MemberRecord, 'name' | 'apiUrl' | 'peerAddress'>;
 
 /** A write for the leader to execute and replicate. */
 export interface BackendProposal extends Omit<SubmittedWrite, 'attempt' | 'isBulk'> {

@@ -46,7 +46,6 @@ export const forward = async (
     if (leader === undefined) throw new CodedError('no_leader', 'leader not found');
     if (options.redirect) throw new Redirect(leader.apiUrl);
   }
-  if (leader?.takesBulkSteps !== true) running.shortenBulkStep();
   running.enter('forwarded');
   running.forwardedTo = running.holder?.node ?? leader?.name;
   const waitMs = options.forwardedMs ?? options.timeoutMs;

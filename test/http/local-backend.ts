@@ -124,7 +124,6 @@ export class LocalBackend implements Backend {
         name: 'n1',
         apiUrl: 'https://127.0.0.1:4001',
         peerAddress: '127.0.0.1:4002',
-        takesBulkSteps: true,
       },
       commitIndex: appliedIndex,
       appliedIndex,

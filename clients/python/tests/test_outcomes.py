@@ -15,10 +15,6 @@ import stockadedb
 
 INSERT = "INSERT INTO t (v) VALUES (?)"
 
-#: Such a node knows neither deadlines nor the numbers of attempts.
-is_release_1_6 = os.environ.get("SERVER_RELEASE") == "1.6"
-needs_1_7 = pytest.mark.skipif(is_release_1_6, reason="the outcome is less definite with 1.6")
-
 
 def values_in(db):
     """A write goes first, so that all writes that are still in the queue have had their turn."""
@@ -92,10 +88,9 @@ def test_twenty_clients_behind_a_transaction_learn_that_nothing_was_changed(db, 
         errors = list(threads.map(insert, range(len(clients))))
     for number in values_in(db)[1:]:
         assert isinstance(errors[number], stockadedb.OutcomeUnknownError)
-    if not is_release_1_6:
-        assert {(type(error), error.sqlite_errorname) for error in errors} == {
-            (stockadedb.RetryableError, "SQLITE_BUSY")
-        }
+    assert {(type(error), error.sqlite_errorname) for error in errors} == {
+        (stockadedb.RetryableError, "SQLITE_BUSY")
+    }
 
 
 def test_a_lost_write_whose_repeat_expires_in_the_queue_is_unknown(db, connect, relay):
@@ -117,12 +112,10 @@ def test_writes_that_expire_after_a_commit_are_not_retryable(db, connect, monkey
 
     with holder, pytest.raises(sqlite3.OperationalError) as raised:
         connect(timeout=3, isolation_level=None).executemany(INSERT, rows())
-    expected = "OUTCOME_UNKNOWN" if is_release_1_6 else "PARTLY_APPLIED"
-    assert raised.value.sqlite_errorname == expected
-    assert is_release_1_6 or values_in(db) == [1, "holder"]
+    assert raised.value.sqlite_errorname == "PARTLY_APPLIED"
+    assert values_in(db) == [1, "holder"]
 
 
-@needs_1_7
 def test_the_repeat_of_a_begin_ends_the_transaction_of_the_lost_attempt(db, connect, relay):
     relay.faults.append("cut")
     # By itself, that transaction would hold the writer for 5 s.
@@ -131,7 +124,6 @@ def test_the_repeat_of_a_begin_ends_the_transaction_of_the_lost_attempt(db, conn
     assert (values_in(db), relay.faults) == ([1], [])
 
 
-@needs_1_7
 def test_a_begin_that_arrives_late_does_not_end_its_repeat(db, connect, relay):
     relay.detours.append("hold")
     with connect(urls=relay.url) as other:
@@ -163,7 +155,6 @@ def test_a_transaction_that_the_node_has_dropped_never_continues(
     assert values_in(db) == ["taken"]
 
 
-@needs_1_7
 def test_a_transaction_that_is_too_large_is_never_retryable(db):
     for call in (
         lambda: db.executemany(

@@ -17,7 +17,6 @@ import {
 } from '#cli/atomic-directory.ts';
 import { type NodeDirectory, nodeDirectory } from '#cli/cluster/node-directory.ts';
 import type { JoinResponse } from '#cluster/join/join-messages.ts';
-import { deniesMember } from '#cluster/membership/denied-members.ts';
 import { asksForForeignKeys } from '#config/config.ts';
 import {
   formatMemberList,
@@ -127,12 +126,7 @@ export const completeJoiningDirectory = (
       const identity = readDirectoryIdentity(directory.data, effects.files);
       writeIdentity(directory.data, { ...identity, isSwitched: true }, effects);
     }
-    // A member that runs 1.6 leaves it to this node to apply the deny list.
-    const voters = record.members.filter(
-      (member) =>
-        member.readReplica !== true &&
-        !record.denied.some((denial) => deniesMember(denial, member)),
-    );
+    const voters = record.members.filter((member) => member.readReplica !== true);
     write(join(directory.data, seedsFileName), formatMemberList(voters));
     const foreignKeys = asksForForeignKeys(response.clusterRecord) || undefined;
     const ownConfig = formatMemberConfig('stockade join', joiningNode.name, addresses, foreignKeys);

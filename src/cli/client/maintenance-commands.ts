@@ -60,12 +60,11 @@ const requestList = Type.Object({
   queries: Type.Array(
     Type.Object({
       ...clusterOverviewBody.properties.queries.items.properties,
-      // An older server names no node, and a newer one may have further states.
-      node: Type.String({ default: '-' }),
+      // A newer server may have further states.
       state: Type.String(),
     }),
   ),
-  unanswered: Type.Array(Type.String(), { default: [] }),
+  unanswered: Type.Array(Type.String()),
 });
 
 type RequestList = Type.Static<typeof requestList>;

@@ -274,7 +274,7 @@ const upload = async (
   }
   const failure = findLoadError(response)?.slice(0, messageCharactersMax);
   if (failure === undefined) return;
-  // Only a server before 1.6, or a VACUUM, fails like this.
+  // Only a VACUUM fails like this.
   throw new CodedError('bad_request', `the load did not complete: ${failure}`, {
     hint: 'Earlier statements may be applied. Check the data before you load the file again.',
   });

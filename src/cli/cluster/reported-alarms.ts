@@ -1,5 +1,4 @@
-// The alarms in a node's status, with their advice. The admin socket sends each as `NAME: MESSAGE`,
-// which the commands of earlier releases understand too.
+// The alarms in a node's status, with their advice. The admin socket sends each as `NAME: MESSAGE`.
 
 import { adviceFor, worstFirst } from '#base/telemetry/alarm-table.ts';
 import type { AdminMember } from '#protocol/admin-rpc.ts';

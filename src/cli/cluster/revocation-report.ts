@@ -79,7 +79,7 @@ type ClientTrust = Pick<DenyContext, 'trustsOtherCa' | 'certificateUser'>;
 
 /** Whether the node accepts certificates that name no user, and so escape a user's entry. */
 export const acceptsUnnamed = ({ trustsOtherCa, certificateUser }: ClientTrust): boolean =>
-  trustsOtherCa === true && certificateUser === undefined;
+  trustsOtherCa && certificateUser === undefined;
 
 /** For users that were denied or removed, if a certificate of theirs may name no user. */
 export const describeUnnamed = (users: readonly string[], trust: ClientTrust): readonly string[] =>

@@ -124,7 +124,7 @@ const formatStatus = (status: AdminStatus): string => {
     ['leader', leader === '' ? 'none' : `${leader} in term ${status.term}`],
     ['applied', `${appliedIndex}${lag > 0 ? `, ${lag} behind` : ''}`],
     ...(archive === undefined ? [] : [['archived', formatArchive(archive)] as const]),
-    ...(disk === undefined ? [] : [['disk', formatDisk(disk)] as const]),
+    ['disk', formatDisk(disk)],
     ['cluster', status.cluster],
     ['version', status.version],
     ...reportedAlarms([status]).flatMap(
@@ -147,7 +147,7 @@ const formatArchive = ({
     ? 'unknown: the leader has not reported'
     : `${archivedIndex}, lag ${lagSeconds.toFixed(1)}s`;
 
-const formatDisk = (disk: NonNullable<AdminStatus['disk']>): string => {
+const formatDisk = (disk: AdminStatus['disk']): string => {
   const { freeBytes, totalBytes, refusalBytes, databaseBytes } = disk;
   const database = databaseBytes === undefined ? '' : `; database ${formatBytes(databaseBytes)}`;
   return `${formatBytes(freeBytes)} of ${formatBytes(totalBytes)} free, writes need ${formatBytes(refusalBytes)}${database}`;

@@ -61,7 +61,7 @@ const suspendMessages: Readonly<Record<SuspendReason, string>> = {
 };
 
 const noPreviousStatementMessage =
-  'last_insert_rowid() and changes() cannot see the previous statement: each is a separate request\n  That needs the permission query, and a server newer than 1.0';
+  'last_insert_rowid() and changes() cannot see the previous statement: each is a separate request\n  That needs the permission query';
 
 const temporaryMessage =
   'temporary objects are limited to tables and views inside a transaction\n  Run BEGIN first, or use an ordinary object';

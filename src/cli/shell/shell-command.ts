@@ -29,14 +29,10 @@ const connect = async (client: ApiClient): Promise<ShellConnection> => {
     readonly permissions: readonly string[];
   };
   const has = (name: string): boolean => permissions.includes(name) || permissions.includes('all');
-  const mayRead = has('query');
   const mayWrite = has('execute');
-  const stream = mayRead ? await StreamConnection.open(client, mayWrite) : undefined;
-  if (stream !== undefined) return stream;
-  if (mayRead && !mayWrite) return new SingleStatements(client, '/db/query');
-  if (mayWrite && !mayRead) return new SingleStatements(client, '/db/execute');
-  // This route needs both permissions. For a user with neither, its error names what is missing.
-  return new SingleStatements(client, '/db/request');
+  if (has('query')) return new StreamConnection(client, mayWrite);
+  // The second route needs both permissions, so its error names what is missing.
+  return new SingleStatements(client, mayWrite ? '/db/execute' : '/db/request');
 };
 
 const runInput = async (session: ShellSession, statements: readonly string[]): Promise<void> => {

@@ -1,5 +1,4 @@
-// Sends each statement as a separate request: for a user who may not read, and so has no stream,
-// and for a server of version 1.0.
+// Sends each statement as a separate request, for a user who may not read, and so has no stream.
 import { type ApiClient, workTimeoutMs } from '#cli/client/api-client.ts';
 import type { RunOptions, ShellConnection } from './connection.ts';
 import { parseResult, type ShellResult } from './results.ts';

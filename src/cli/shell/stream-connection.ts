@@ -48,20 +48,9 @@ export class StreamConnection implements ShellConnection {
   /** The names that the transaction may have given to TEMP tables and views. */
   readonly #temporaryNames = new Set<string>();
 
-  private constructor(client: ApiClient, mayWrite: boolean) {
+  constructor(client: ApiClient, mayWrite: boolean) {
     this.#client = client;
     this.#mayWrite = mayWrite;
-  }
-
-  /** Undefined if the server is too old to have the route. @throws CodedError */
-  static async open(client: ApiClient, mayWrite: boolean): Promise<StreamConnection | undefined> {
-    try {
-      await client.request({ path, body: '{"requests":[]}' });
-    } catch (error) {
-      if (error instanceof CodedError && error.code === 'not_found') return undefined;
-      throw error;
-    }
-    return new StreamConnection(client, mayWrite);
   }
 
   async run(statement: string, options: RunOptions): Promise<ShellResult> {

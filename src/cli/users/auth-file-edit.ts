@@ -32,8 +32,7 @@ export const resolveAuthFile = (
   options: AuthFileOptions,
 ): { readonly path: string; readonly rules: AuthFileRules | undefined; readonly data?: string } => {
   if (options.file !== undefined) return { path: resolve(options.file), rules: undefined };
-  // Before 1.3, these commands took both options, and --config won.
-  const target = findTarget(options.config === undefined ? options : { config: options.config });
+  const target = findTarget(options);
   const { root, shared, configFile } = target;
   if (configFile === undefined) {
     // A node that joined a cluster of `up` has an auth file of its own.

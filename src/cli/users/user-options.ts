@@ -76,7 +76,6 @@ const tableRulesFrom = (options: RuleOptions, old: UserEntry['tables']): UserEnt
     views = old?.views ?? [],
     schema = old?.schema,
   } = options;
-  // An unused key is left out, because release 1.3 refuses it.
   return { read, write, ...(views.length > 0 && { views }), ...(schema === true && { schema }) };
 };
 

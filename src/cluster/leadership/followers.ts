@@ -113,9 +113,8 @@ export class Followers {
 
   /** Whether the follower says that its disk is low or full. A silent one says nothing. */
   lacksSpace(name: NodeId): boolean {
-    const { faults = [], isFull = false } = this.reportOf(name) ?? {};
-    // Only a node of 1.6 is full without a fault.
-    return faults.length === 0 ? isFull : spaceFaults.some((fault) => faults.includes(fault));
+    const { faults = [] } = this.reportOf(name) ?? {};
+    return spaceFaults.some((fault) => faults.includes(fault));
   }
 
   /**

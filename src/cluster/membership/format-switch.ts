@@ -1,5 +1,5 @@
-// Drives the switch to data format 3. The leader commits it once every member is connected, and
-// each node then has its writer erase the database's copy of the members and users.
+// Drives the switch to data format 3. The leader commits it, and each node then has its writer
+// erase the database's copy of the members and users.
 // replication/configuration-store.ts makes the switch itself.
 
 import type { Logger } from '#base/telemetry/logger.ts';
@@ -10,20 +10,17 @@ import type { Raft } from '#raft/raft.ts';
 import type { ApplyFeed } from '#replication/apply-feed.ts';
 import type { ConfigurationStore } from '#replication/configuration-store.ts';
 import type { LeaderTasks } from '#replication/leader-tasks.ts';
-import type { Transport } from '#replication/transport/transport.ts';
 import type { Members } from './members.ts';
 import type { RecordChanges } from './record-changes.ts';
 
 const intervalMs = 150;
 
 export interface FormatSwitchOptions {
-  readonly self: string;
   readonly raft: Pick<Raft, 'softState' | 'termAt'>;
-  readonly members: Pick<Members, 'all' | 'latest'>;
+  readonly members: Pick<Members, 'latest'>;
   readonly records: Pick<RecordChanges, 'busy' | 'edit'>;
   readonly configurations: Pick<ConfigurationStore, 'isSwitched'>;
   readonly tasks: LeaderTasks;
-  readonly transport: Pick<Transport, 'isUp'>;
   readonly feed: Pick<ApplyFeed, 'on' | 'appliedIndex'>;
   readonly supervisor: Pick<WriterSupervisor, 'current'>;
   readonly log: Pick<Logger, 'info'>;
@@ -35,8 +32,6 @@ export interface FormatStatus {
   readonly version: number;
   /** The newest format of this release. */
   readonly supported: number;
-  /** The members that delay the switch, because they are not connected. */
-  readonly waiting_for: readonly string[];
   /** Whether the files of the database were found free of members and users. */
   readonly database_cleared: boolean;
 }
@@ -67,29 +62,15 @@ export class FormatSwitch {
 
   status(): FormatStatus {
     const { configurations, supervisor } = this.#options;
-    const { isSwitched } = configurations;
     return {
-      version: isSwitched ? dataFormat : oldestDataFormat,
+      version: configurations.isSwitched ? dataFormat : oldestDataFormat,
       supported: dataFormat,
-      waiting_for: isSwitched ? [] : this.#delayingMembers(),
       database_cleared: supervisor.current !== undefined && supervisor.current === this.#clearedBy,
     };
   }
 
-  /** A member that is not connected may still run 1.0, which lacks the format. */
-  #delayingMembers(): readonly string[] {
-    const { self, members, transport } = this.#options;
-    return members.all
-      .map(({ name }) => name)
-      .filter((name) => name !== self && !transport.isUp(name));
-  }
-
   async #propose(): Promise<number> {
-    if (this.#delayingMembers().length > 0) return intervalMs;
-    // The change may have to wait, so the members are checked again.
-    await this.#options.records.edit((record) =>
-      this.#delayingMembers().length > 0 ? record : { ...record, dataFormat },
-    );
+    await this.#options.records.edit((record) => ({ ...record, dataFormat }));
     return intervalMs;
   }
 

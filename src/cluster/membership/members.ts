@@ -3,7 +3,6 @@
 import { EventEmitter } from 'node:events';
 import { type NodeName, nodeNameFrom } from '#base/identity/names.ts';
 import { epochOf, isRecoveryTerm } from '#config/data-directory/epoch.ts';
-import { type Ability, abilities } from '#protocol/abilities.ts';
 import type { ClusterRecord, MemberRecord, TombstoneRecord } from '#protocol/member.ts';
 import type { Membership } from '#raft/membership.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
@@ -57,9 +56,6 @@ export class Members extends EventEmitter<MemberEvents> {
   readonly #admittedStoreIds = new WeakMap<PeerKey, string>();
 
   readonly #term: () => number;
-
-  /** What each member announced when it last connected. */
-  readonly #abilities = new Map<string, readonly Ability[]>();
 
   /** The certificate with which each member was last admitted. It outlasts the connection. */
   readonly #lastCertificates = new Map<string, CertificateId & Pick<PeerKey, 'keyPin'>>();
@@ -226,16 +222,6 @@ export class Members extends EventEmitter<MemberEvents> {
   /** The address that a peer last advertised, if any. */
   advertisedAddress(name: string): string | undefined {
     return this.#advertisedAddresses.get(name);
-  }
-
-  /** Records what a member announced when it connected. */
-  setAbilities(name: NodeName, announced: readonly Ability[]): void {
-    this.#abilities.set(name, announced);
-  }
-
-  /** None for a member that has not connected since this node started: it may run any release. */
-  abilitiesOf(name: string): readonly Ability[] {
-    return name === this.#self ? abilities : (this.#abilities.get(name) ?? []);
   }
 
   /** The addresses to dial, excluding denied nodes. Advertised addresses override the record. */

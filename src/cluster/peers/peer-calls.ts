@@ -156,8 +156,6 @@ export const peerCalls = {
       appliedIndex: count(),
       /** For how long it has been applying the next entries. */
       applyingMs: count(),
-      /** Always true, and never read. 1.6 refuses a reply without it. */
-      hasProfile: Type.Optional(Type.Boolean()),
     }),
   ),
   /** To a voter: the members, with their current addresses. */

@@ -84,7 +84,6 @@ export class PeerGate implements PeerPolicy {
     if (hello.engine.includes(role)) admission = engines.admit(peer, admission);
     if (admission.kind === 'refused') return admission;
     if (hello.address.includes(role)) members.setAddress(peer.name, peer.address);
-    if (hello.abilities.includes(role)) members.setAbilities(peer.name, peer.abilities ?? []);
     return admission;
   }
 

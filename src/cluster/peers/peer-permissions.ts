@@ -12,7 +12,7 @@ const members: readonly PeerRole[] = ['read-replica', ...voters];
 /** A non-member may stay connected: it may have joined while this node was down. */
 const connected: readonly PeerRole[] = ['non-member', ...members];
 
-/** The roles whose hello fields are used. The first seven affect only the sender's connections. */
+/** The roles whose hello fields are used. The first eight affect only the sender's connections. */
 const hello: Rows<keyof Hello> = {
   version: connected,
   cluster: connected,
@@ -21,9 +21,9 @@ const hello: Rows<keyof Hello> = {
   boot: connected,
   connection: connected,
   keyHistory: connected,
+  abilities: connected,
   engine: members,
   address: members,
-  abilities: members,
 };
 
 const frames: Rows<FrameName> = {

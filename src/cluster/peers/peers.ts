@@ -189,7 +189,6 @@ export class Peers extends EventEmitter<PeerEvents> {
       ...this.#description,
       appliedIndex: appliedIndex(),
       applyingMs: Math.round(applyingMs()),
-      hasProfile: true,
     };
   }
 

@@ -19,7 +19,7 @@ export interface AttemptOptions {
   readonly mark: string | undefined;
   /** An earlier attempt may have run. */
   readonly isRepeat: boolean;
-  /** Counts the client's attempts with this key, from 1. Clients of 1.6 do not send it. */
+  /** Counts the client's attempts with this key, from 1. A client need not send it. */
   readonly number: number | undefined;
   /**
    * The milliseconds that remain for a write or BEGIN to get the writer. Undefined if the client

@@ -131,9 +131,7 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
     );
   }
 
-  // The cluster's defaults have a route of their own, and not a parameter of `/v3/pipeline`. An
-  // older node would ignore that parameter and turn foreign keys on, so that a DELETE could
-  // cascade.
+  // Like `/v3/pipeline`, but with the cluster's defaults instead of libSQL's.
   const shellRoute = { config: { ...config, runsSql: true }, schema: shellSchema };
   app.post('/db/pipeline', shellRoute, async ({ body }, reply) => {
     const { baton = null } = body;

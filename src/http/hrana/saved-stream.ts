@@ -17,7 +17,7 @@ export interface Transaction {
   readonly totalBefore: string;
   /**
    * The counters may have missed changes: a script reports only its last statement, and `OR FAIL`
-   * keeps rows without reporting them. Nodes of 1.6 know the field by this name.
+   * keeps rows without reporting them.
    */
   readonly hasRunScript?: boolean | undefined;
   /** The token for the next baton. Absent while that is still `firstBatonToken`. */

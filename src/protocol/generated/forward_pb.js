@@ -192,9 +192,14 @@ const descriptor = {
           "KIND_RESULT_NEXT": 14,
           "KIND_RESULT_CLOSE": 15,
           "KIND_TRANSACTION_CLAIM": 16,
-          "KIND_MARKED_REQUEST": 17,
           "KIND_BULK_STEP": 18
-         }
+         },
+         "reserved": [
+          [
+           17,
+           17
+          ]
+         ]
         },
         "Level": {
          "values": {
@@ -671,7 +676,7 @@ const descriptor = {
  }
 };
 export const ForwardRequestSchema = { descriptor, name: '.stockade.v1.ForwardRequest' };
-export const ForwardRequest_Kind = {"UNSPECIFIED":0,"EXECUTE":1,"QUERY":2,"REQUEST":3,"LOAD":4,"LOAD_STEP":5,"TRANSACTION_OPEN":6,"TRANSACTION_RUN":7,"TRANSACTION_COMMIT":8,"TRANSACTION_ROLLBACK":9,"DESCRIBE":10,"STREAM_SAVE":11,"STREAM_RESUME":12,"READ_BEGIN":13,"RESULT_NEXT":14,"RESULT_CLOSE":15,"TRANSACTION_CLAIM":16,"MARKED_REQUEST":17,"BULK_STEP":18};
+export const ForwardRequest_Kind = {"UNSPECIFIED":0,"EXECUTE":1,"QUERY":2,"REQUEST":3,"LOAD":4,"LOAD_STEP":5,"TRANSACTION_OPEN":6,"TRANSACTION_RUN":7,"TRANSACTION_COMMIT":8,"TRANSACTION_ROLLBACK":9,"DESCRIBE":10,"STREAM_SAVE":11,"STREAM_RESUME":12,"READ_BEGIN":13,"RESULT_NEXT":14,"RESULT_CLOSE":15,"TRANSACTION_CLAIM":16,"BULK_STEP":18};
 export const ForwardRequest_Level = {"UNSPECIFIED":0,"NONE":1,"WEAK":2,"LINEARIZABLE":3,"STRONG":4};
 export const BeginAttemptSchema = { descriptor, name: '.stockade.v1.BeginAttempt' };
 export const IssuanceSchema = { descriptor, name: '.stockade.v1.Issuance' };

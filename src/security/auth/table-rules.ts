@@ -85,7 +85,7 @@ export class TableRules {
     return this.#write.has(everyTable);
   }
 
-  /** Sorted and in lower case. Unused rules are absent, so that its digest equals that of 1.3. */
+  /** Sorted and in lower case. Unused rules are absent, because peers compare its digest. */
   get canonicalForm(): Readonly<Record<'read' | 'write', readonly string[]>> & FurtherRules {
     return {
       read: [...this.#read].sort(),

@@ -177,7 +177,7 @@ const describeNode = (node: RaftNode, notReadyReason: string): AdminStatus => {
   };
 };
 
-const describeDisk = ({ disk, config, effects }: RaftNode): NonNullable<AdminStatus['disk']> => ({
+const describeDisk = ({ disk, config, effects }: RaftNode): AdminStatus['disk'] => ({
   freeBytes: disk.state.freeBytes,
   totalBytes: disk.state.totalBytes,
   refusalBytes: lowBytesOf(disk.state),
@@ -242,7 +242,6 @@ const describeMembers = ({
       apiUrl,
       role: membership.isVoter(name) ? 'voter' : readReplica === true ? 'read-replica' : 'learner',
       up,
-      ...(up && { abilities: members.abilitiesOf(name) }),
       ...(members.isDenied(member) && { denied: true }),
       ...(name === identity.name ? {} : membership.progressOf(name)),
     };

@@ -49,22 +49,8 @@ export const rewriteDatabase = async (node: RaftNode, waitMs: number): Promise<P
   await evictExpiredKeys(node, keys.requestsToEvict);
   if (hasSamples) await replicate(node, 'ANALYZE', encodeMaintenance('optimize'));
   const index = await replicate(node, 'VACUUM', encodePurge());
-  const remaining = [...notes, ...stale, ...uncheckedTables, ...describeKeptResults(node)];
+  const remaining = [...notes, ...stale, ...uncheckedTables];
   return { index, remaining, hasStaleData: stale.length > 0 };
-};
-
-/** A member that has never connected announces nothing, and cannot confirm the purge anyway. */
-const describeKeptResults = ({ members }: RaftNode): string[] => {
-  const outdated = members.all
-    .map(({ name }) => name)
-    .filter((name) => {
-      const announced = members.abilitiesOf(name);
-      return announced.length > 0 && !announced.includes('erases-results');
-    });
-  if (outdated.length === 0) return [];
-  return [
-    `the results of recent writes, such as the rows of RETURNING, on ${outdated.join(', ')}, until you upgrade every member and purge again`,
-  ];
 };
 
 const findRemnants = async (node: RaftNode, waitMs: number): Promise<Remnants> => {

@@ -107,7 +107,7 @@ export const openTarget = async (
         const session = new modules.ShellSession({
           runDotCommand: () => assert.fail(),
           client,
-          connection: (await modules.StreamConnection.open(client, true)) ?? assert.fail(),
+          connection: new modules.StreamConnection(client, true),
           isInteractive: false,
           format: { style: 'sqlite3', mode: 'list' },
           level: 'weak',

@@ -36,7 +36,7 @@ const setUp = async (context: TestContext, user = 'admin') => {
   const shell = async (script: string | Buffer, name = 'f.csv', content: string | Buffer = '') => {
     const path = join(directory, name);
     writeFileSync(path, content);
-    const stream = user === 'admin' ? await StreamConnection.open(client, true) : undefined;
+    const stream = user === 'admin' ? new StreamConnection(client, true) : undefined;
     const session = new ShellSession({
       runDotCommand,
       client,

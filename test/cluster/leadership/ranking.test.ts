@@ -27,7 +27,7 @@ const fit: NodeReport = {
   faults: [],
   reachedVoters: 0,
 };
-const full: NodeReport = { ...fit, rank: ranks.cannotVote, isFull: true };
+const full: NodeReport = { ...fit, rank: ranks.cannotVote, isFull: true, faults: ['diskFull'] };
 const low: NodeReport = { ...fit, rank: ranks.impaired, faults: ['diskLow'] };
 const avoiding: NodeReport = { ...fit, rank: ranks.impaired, faults: ['avoidsLeadership'] };
 
@@ -261,9 +261,8 @@ test('only voters that themselves report a low or full disk can leave no quorum 
   assert.equal(blockingWith(fit), '', 'learners do not count');
   assert.equal(blockingWith(low), 'b,c');
   assert.equal(blockingWith(undefined), '', 'a silent voter is not low');
-  assert.equal(blockingWith({ ...low, faults: [] }), '', 'nor is one of 1.6');
+  assert.equal(blockingWith(avoiding), '', 'nor is one with the same rank');
   assert.equal(blockingWith({ ...full, faults: ['logStalled'] }), '');
-  assert.equal(blockingWith({ ...full, faults: ['diskFull'] }), 'b,c');
   assert.equal(blockingWith(full), 'b,c');
 });
 

@@ -35,7 +35,7 @@ test('a new cluster has format 3, although one member has never connected', asyn
   await Promise.all([0, 1].map((at) => cluster.node(at).serve()));
   for (const at of [0, 1]) {
     const { json } = await cluster.request(at, '/status?key=store.format');
-    assert.partialDeepStrictEqual(json, { version: 3, waiting_for: [] });
+    assert.partialDeepStrictEqual(json, { version: 3 });
   }
 });
 
@@ -111,32 +111,28 @@ test('an upgrade of the data format loses no write, user or denial', options, as
     await load.waitForProgress(`node ${at} is back`, 10);
     await assertNothingLost(at);
   };
-  const waitsFor = (at: number, names: string) =>
-    eventually(`node ${at} waits for ${names}`, async () => {
-      const { format } = await storeOf(at);
-      return format?.version === 2 && format.waiting_for.join() === names;
-    });
-
-  await addUserAndDenial(2);
-  await load.waitForProgress('all nodes are old', 10);
-  await Promise.all([0, 1].map(stop));
-  await Promise.all([0, 1].map((at) => start(at, stockadeProgram)));
-  await waitsFor(1, 'n3');
-  await eventually('the old node logs why it is refused', async () =>
-    readFileSync(join(nodeAt(2).data, '../node.log'), 'utf8').includes('peer_outdated: '),
-  );
   const filesWithSecrets = (at: number) =>
     filesWith(secretsIn(JSON.stringify(authFile)), join(nodeAt(at).data, 'db'));
-  for (const at of [0, 1, 2]) assert.notDeepEqual(filesWithSecrets(at), []);
-  await stop(2);
-  await startBehind(2, stockadeProgram, 1);
-  const assertCleared = async (): Promise<void> => {
-    for (const at of [0, 1, 2]) {
+  const assertCleared = async (...indexes: readonly number[]): Promise<void> => {
+    for (const at of indexes) {
       await eventually('it has switched', async () => (await storeOf(at)).format?.database_cleared);
       assert.deepEqual(filesWithSecrets(at), []);
     }
   };
-  await assertCleared();
+
+  await addUserAndDenial(2);
+  await load.waitForProgress('all nodes are old', 10);
+  await Promise.all([0, 1].map(stop));
+  for (const at of [0, 1, 2]) assert.notDeepEqual(filesWithSecrets(at), []);
+  await Promise.all([0, 1].map((at) => start(at, stockadeProgram)));
+  // The switch does not wait for the member that is left behind.
+  await assertCleared(0, 1);
+  await eventually('the old node logs why it is refused', async () =>
+    readFileSync(join(nodeAt(2).data, '../node.log'), 'utf8').includes('peer_outdated: '),
+  );
+  await stop(2);
+  await startBehind(2, stockadeProgram, 1);
+  await assertCleared(0, 1, 2);
 
   // The old release refuses the directory. A snapshot of the new format brings its users.
   await stop(0);
@@ -144,7 +140,7 @@ test('an upgrade of the data format loses no write, user or denial', options, as
   assert.equal(refused.status, 5);
   assert.match(String(refused.stderr), /identity.json has format version 3/);
   await startBehind(0, stockadeProgram, 1);
-  await assertCleared();
+  await assertCleared(0, 1, 2);
   for (const at of [0, 1, 2]) await assertNothingLost(at);
   await load.verify();
   t.diagnostic(JSON.stringify(load.counts));

@@ -1,14 +1,10 @@
-// A cluster of 1.5, with which this build shares no cluster.
+// A cluster of 1.6, with which this build shares no cluster.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import {
-  programOfCommit,
-  refusedRelease,
-  releaseWithoutBulkSteps,
-} from '#test/e2e/support/old-release.ts';
+import { programOfCommit, refusedRelease, previousRelease } from '#test/e2e/support/old-release.ts';
 import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
 import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
@@ -18,10 +14,10 @@ import { eventually } from '#test/harness/wait.ts';
 
 const refusal = (names: string): RegExp =>
   new RegExp(
-    `peer_outdated: the release on ${names} is too old.* upgrade every member to 1.6 first`,
+    `peer_outdated: the release on ${names} is too old.* upgrade every member to 1.7 first`,
   );
 
-test('an upgrade that skips 1.6', requiresCommit(refusedRelease), async (t) => {
+test('an upgrade that skips 1.7', requiresCommit(refusedRelease), async (t) => {
   const old = programOfCommit(refusedRelease);
   const cluster = await Cluster.startFromNothing(3, ['--no-restart'], old);
   const [first, ...others] = cluster.file.nodes;
@@ -44,9 +40,9 @@ test('an upgrade that skips 1.6', requiresCommit(refusedRelease), async (t) => {
     await cluster.execute(1, ["INSERT INTO t VALUES ('during')"]);
   });
 
-  await t.test('leaves that node able to run 1.6', async () => {
+  await t.test('leaves that node able to run 1.7', async () => {
     await killAndWait(upgraded, 'SIGINT');
-    upgraded = startNode(t, first.config, 'ignore', programOfCommit(releaseWithoutBulkSteps));
+    upgraded = startNode(t, first.config, 'ignore', programOfCommit(previousRelease));
     assert.equal((await cluster.queryReplica(0, 'SELECT a FROM t')).join(), 'before,during');
   });
 

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { programOfCommit, releaseWithoutBulkSteps } from '#test/e2e/support/old-release.ts';
+import { programOfCommit, previousRelease } from '#test/e2e/support/old-release.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
 import { Cluster, keysOff, waitUntilReady } from '#test/harness/cluster.ts';
@@ -159,7 +159,7 @@ const compare = async (
 
 test(
   'random batches in a transaction equal those of SQLite, with a leader of either release',
-  requiresCommit(releaseWithoutBulkSteps),
+  requiresCommit(previousRelease),
   async (t) => {
     const file = join(temporaryDirectory(t), 'expected.sqlite');
     const expected = new Database(file);
@@ -172,7 +172,7 @@ test(
     await cluster.execute(0, schema);
     const { pid, config } = cluster.file.nodes[2] ?? assert.fail();
     await killPid(pid, 'SIGINT');
-    startNode(t, config, 'ignore', programOfCommit(releaseWithoutBulkSteps));
+    startNode(t, config, 'ignore', programOfCommit(previousRelease));
     await waitUntilReady(cluster, 2);
 
     const count = isFullSize ? 3000 : 150;

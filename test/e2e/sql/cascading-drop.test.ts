@@ -1,4 +1,5 @@
-// 1.5 lets a DROP TABLE cascade where later releases refuse it. Its entries replay as they ran.
+// 1.5 lets a DROP TABLE cascade, and 1.6 lets it run ON UPDATE actions, where later releases refuse
+// it. Their entries replay as they ran.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SingleNode } from '#test/e2e/backup/single-node.ts';
@@ -7,11 +8,10 @@ import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
 import {
   programOfCommit,
   releaseWithCascadingDrop,
-  releaseWithoutBulkSteps,
+  releaseWithUpdateActions,
 } from '#test/e2e/support/old-release.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
-import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
-import { Cluster, keysOff, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
+import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
 
 process.umask(0o077);
 
@@ -53,33 +53,21 @@ test('a node that missed such a DROP applies it after the upgrade', needsRelease
 });
 
 test(
-  'beside 1.6, the leader decides whether ON UPDATE actions run',
-  requiresCommit(releaseWithoutBulkSteps),
+  'an archive of 1.6 with ON UPDATE actions restores to the same rows',
+  requiresCommit(releaseWithUpdateActions),
   async (t) => {
-    const cluster = await Cluster.withoutNodes(
-      2,
-      `${keysOff}raft: { electionMs: ${steadyElectionMs} }\n`,
-    );
-    t.after(() => cluster.remove());
-    cluster.node(0).start();
-    cluster.node(1).startWith({ program: programOfCommit(releaseWithoutBulkSteps) });
-    await waitUntilReady(cluster, 0, 1);
-    await cluster.execute(0, [
-      `CREATE TABLE p(id PRIMARY KEY, up UNIQUE REFERENCES p ON DELETE SET NULL);
+    const node = await SingleNode.prepare(t);
+    const storeFile = await storeKinds[0].create(t);
+    await node.start({ storeFile, program: programOfCommit(releaseWithUpdateActions) });
+    await node.untilArchived();
+    await node.execute(`CREATE TABLE p(id PRIMARY KEY, up UNIQUE REFERENCES p ON DELETE SET NULL);
       CREATE TABLE q(k TEXT UNIQUE);
-      CREATE TABLE c(p REFERENCES p(up) ON UPDATE CASCADE, q REFERENCES q(k) ON UPDATE SET NULL);
-      INSERT INTO p VALUES (1, NULL), (2, 1); INSERT INTO q VALUES ('1'); INSERT INTO c VALUES (1, '1')`,
-    ]);
-    const changes = ['ALTER TABLE q ALTER COLUMN k TO k INTEGER UNIQUE', 'DROP TABLE p'];
-    for (const [leader, row] of [
-      [0, [1, '1']],
-      [1, [null, null]],
-    ] as const) {
-      await cluster.transferTo(leader);
-      await cluster.tryExecute(leader, ['PRAGMA foreign_keys=ON', ...changes]);
-      for (const at of [0, 1])
-        assert.deepEqual(await cluster.queryReplica(at, 'SELECT * FROM c'), [row]);
-    }
-    await assertReplicasMatch(cluster);
+      CREATE TABLE t(p REFERENCES p(up) ON UPDATE CASCADE, q REFERENCES q(k) ON UPDATE SET NULL,
+        a AS (json_array(p, q)));
+      INSERT INTO p VALUES (1, NULL), (2, 1); INSERT INTO q VALUES ('1'); INSERT INTO t VALUES (1, '1')`);
+    for (const change of ['ALTER TABLE q ALTER COLUMN k TO k INTEGER UNIQUE', 'DROP TABLE p'])
+      await node.execute(`PRAGMA foreign_keys=ON; ${change}`);
+    await node.untilArchived();
+    assert.deepEqual((await restoreRows(t, storeFile)).rows, ['[null,null]']);
   },
 );

@@ -11,7 +11,7 @@ import { Relay } from '#test/clients/javascript/relay.ts';
 import { optionsOf } from '#test/clients/javascript/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { programOfCommit, releaseWithoutBulkSteps } from '#test/e2e/support/old-release.ts';
+import { programOfCommit, previousRelease } from '#test/e2e/support/old-release.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
 import { Cluster, keysOff, steadyElectionMs } from '#test/harness/cluster.ts';
 import { eventually } from '#test/harness/wait.ts';
@@ -103,20 +103,22 @@ test("after Prisma's delete() and a purge, no node and no new backup has the row
 });
 
 test(
-  'a purge names a member that runs 1.6, and no leader applies a repeat',
-  requiresCommit(releaseWithoutBulkSteps),
+  'a leader of the previous release purges all members, and no leader applies a repeat',
+  requiresCommit(previousRelease),
   async (t) => {
     const cluster = await prepare(t, keysOff);
-    const old = programOfCommit(releaseWithoutBulkSteps);
+    const old = programOfCommit(previousRelease);
     await Promise.all([runNodes(cluster, [0, 1]), runNodes(cluster, [2], old)]);
-    await cluster.transferTo(0);
-    const resend = await deleteWithPrisma(cluster);
-    assert.match(await purge(cluster), /results of recent writes.* on n3, until you upgrade/);
-    assert.deepEqual(hasAddress(cluster), [false, false, true]);
-
-    assert.equal(await resend(2, asRepeat), 'RESULT_LOST ok');
     await cluster.transferTo(2);
-    assert.equal(await resend(2, asRepeat), 'ok ok');
+    const resend = await deleteWithPrisma(cluster);
+    // It would name the members that do not announce `erases-results`.
+    assert.match(await purge(cluster), /^n1: purged\nn2: purged\nn3: purged\n/);
+    assert.deepEqual(hasAddress(cluster), [false, false, false]);
+
+    for (const leader of [2, 0]) {
+      await cluster.transferTo(leader);
+      assert.equal(await resend(2, asRepeat), 'RESULT_LOST ok');
+    }
     await assertSuccessorStays(cluster);
     await assertReplicasMatch(cluster);
   },

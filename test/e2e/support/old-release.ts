@@ -18,8 +18,11 @@ export const releaseWithCascadingDrop = 'db35597674a6ed733cbeb8c9b4308b6d9c84325
 /** The commit of 1.5.0, the last release that sent a new cluster's backup through the log. */
 export const releaseWithoutFirstSnapshot = 'db35597674a6ed733cbeb8c9b4308b6d9c84325f';
 
-/** The commit of 1.5.0, the last release that is refused as a peer. */
-export const refusedRelease = 'db35597674a6ed733cbeb8c9b4308b6d9c84325f';
+/** The commit of 1.6.0, the last release that is refused as a peer. */
+export const refusedRelease = '5d3ff61bad488deb170cd85aa2d117a48d37065c';
+
+/** The commit of 1.6.0, the last release in which a change of the schema ran ON UPDATE actions. */
+export const releaseWithUpdateActions = '5d3ff61bad488deb170cd85aa2d117a48d37065c';
 
 /** The commit of 1.4.0, the last release that did not record who sent a snapshot. */
 export const releaseWithoutWitnesses = '8ae284a499746cf45ffcd4d15f670d58c9b90f57';

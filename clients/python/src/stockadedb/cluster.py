@@ -151,7 +151,7 @@ def _failure_from(result: Reply | Loss, url: str) -> _Failure:
     if isinstance(result, Loss):
         return _Failure("UNREACHABLE", result.reason, result.was_sent, is_temporary=True)
     if result.status == 404:
-        return _Failure("NOT_FOUND", f"{url} needs Stockade 1.6 or later on every member")
+        return _Failure("NOT_FOUND", f"{url} needs Stockade 1.7 or later on every member")
     try:
         body = json.loads(result.body)
         return _Failure(body["code"], body["message"], body["applied"] != "no", body["retry"])

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runNodes } from '#test/clients/javascript/nodes.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { programOfCommit, previousRelease } from '#test/e2e/support/old-release.ts';
+import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
 import { Cluster, keysOff, steadyElectionMs } from '#test/harness/cluster.ts';
 import { isFullSize } from '#test/support/full-size.ts';

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { programOfCommit, refusedRelease, previousRelease } from '#test/e2e/support/old-release.ts';
+import { previousRelease, programOfCommit, refusedRelease } from '#test/e2e/support/old-release.ts';
 import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
 import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';

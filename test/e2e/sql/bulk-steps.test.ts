@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { programOfCommit, previousRelease } from '#test/e2e/support/old-release.ts';
+import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
 import { Cluster, keysOff, waitUntilReady } from '#test/harness/cluster.ts';

@@ -11,7 +11,7 @@ import { Relay } from '#test/clients/javascript/relay.ts';
 import { optionsOf } from '#test/clients/javascript/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { programOfCommit, previousRelease } from '#test/e2e/support/old-release.ts';
+import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
 import { Cluster, keysOff, steadyElectionMs } from '#test/harness/cluster.ts';
 import { eventually } from '#test/harness/wait.ts';

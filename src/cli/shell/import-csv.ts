@@ -143,7 +143,11 @@ class Import {
       for await (const records of chunks) for (const record of records) await this.#add(record);
     } finally {
       // The rows before a bad line are imported too. An error among them comes first.
-      await this.#begin().finally(() => this.#flush());
+      try {
+        await this.#begin();
+      } finally {
+        await this.#flush();
+      }
     }
   }
 

@@ -42,7 +42,8 @@ export const hasColumns = async (
   names: readonly string[],
 ): Promise<boolean> => {
   const into = `${quoteName(table)}(${names.map(quoteName).join()})`;
-  const probe = await session.run(`INSERT INTO ${into} SELECT ${names.map(() => 'NULL')} WHERE 0`);
+  const nulls = names.map(() => 'NULL').join();
+  const probe = await session.run(`INSERT INTO ${into} SELECT ${nulls} WHERE 0`);
   return probe.kind !== 'failed';
 };
 

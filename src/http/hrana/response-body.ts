@@ -17,7 +17,7 @@ export type Body = string | Pieces;
 
 /** Unwinds the producer of pieces that nobody will take. */
 const abandoned = new Error('The rest of the response was discarded');
-const done = { done: true, value: undefined } as const;
+const end = { done: true, value: undefined } as const;
 
 /** Lets a producer that calls `give` run only as far as its items are taken. */
 export class Handover<Item> implements Pieces<Item> {
@@ -38,14 +38,14 @@ export class Handover<Item> implements Pieces<Item> {
   /** The items end with the producer's work, or with its error. */
   endWith(work: Promise<unknown>): this {
     this.#ended = work.then(
-      () => this.#offer.resolve(done),
+      () => this.#offer.resolve(end),
       (error: unknown) => this.#offer.reject(error),
     );
     return this;
   }
 
   next(): Promise<IteratorResult<Item, undefined>> {
-    if (this.#state === 'abandoned') return Promise.resolve(done);
+    if (this.#state === 'abandoned') return Promise.resolve(end);
     if (this.#state === 'reading' && this.#demand !== undefined) {
       this.#offer = Promise.withResolvers();
       this.#demand.resolve();
@@ -59,7 +59,7 @@ export class Handover<Item> implements Pieces<Item> {
     this.#state = 'abandoned';
     this.#demand?.reject(abandoned);
     await this.#ended;
-    return done;
+    return end;
   }
 
   [Symbol.asyncIterator](): this {

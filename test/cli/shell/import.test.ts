@@ -206,7 +206,7 @@ test('a script in another encoding, or whose comment would hide lines, does not 
 
 test('a random table, saved in any way, is imported unchanged or refused', async (t) => {
   const { load } = await setUp(t);
-  const unit = fc.constantFrom(...'ab1 ,;|\t"\n.é€😀', '\r\n');
+  const unit = fc.constantFrom(...'ab1 ,;|\t"\n.é€'.split(''), '😀', '\r\n');
   const tables = fc.integer({ min: 1, max: 4 }).chain((length) => {
     const row = fc.array(fc.string({ unit, maxLength: 5 }), {
       minLength: length,

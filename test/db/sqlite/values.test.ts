@@ -167,7 +167,7 @@ for (const type of ['date', 'datetime', 'timestamp']) {
     const values = declaredTimes.map(([stored]) => `(${stored})`).join(',');
     const db = openWith(t, [`CREATE TABLE t(d ${type})`, `INSERT INTO t VALUES${values}`]);
     const resultOf = (texts: readonly string[]): string =>
-      `{"columns":["d"],"types":["${type}"],"values":[${texts.map((text) => `[${text}]`)}]}`;
+      `{"columns":["d"],"types":["${type}"],"values":[${texts.map((text) => `[${text}]`).join()}]}`;
     const converted = declaredTimes.map(([, text]) => text);
     assertResult(db, 'SELECT d FROM t', resultOf(converted), renderBits.times);
     const unchanged = declaredTimes.map(([stored, text]) =>

@@ -113,7 +113,8 @@ test('check and run reject a CA key next to the certificates, encrypted or not',
   chmodSync(stray, 0o600);
   assert.match((await check()).stdout, /^WRONG +CA keys +.*stray\.key is the key of a CA$/m);
   assert.match(await assertRunRefused(), /stray\.key is the key of a CA/);
-  writeFileSync(stray, '-----BEGIN STOCKADE SEALED KEY-----\n');
+  const label = 'STOCKADE SEALED KEY';
+  writeFileSync(stray, `-----BEGIN ${label}-----\nAAAA\n-----END ${label}-----\n`);
   assert.match((await check()).stdout, /^WRONG +CA keys /m);
   rmSync(stray);
 });

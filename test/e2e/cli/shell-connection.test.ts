@@ -237,7 +237,7 @@ test('.import stops at a bad line, and has imported exactly the rows before it',
     const report = `imported 2 rows \\(lines 2 to 5\\) into bad${at}; left out 1 empty row; to continue, use --skip 4`;
     assert.match(stderr, new RegExp(`line 6: ${reason}.*\n  ${report}`));
   }
-  assert.match(stderr, /into bad4; not committed yet/);
+  assert.match(stderr, /into bad4; left out 1 empty row; not committed yet/);
   assert.match(stderr, /missing\.csv: it cannot be read.*\n {2}Nothing was imported/);
 });
 

@@ -1,4 +1,4 @@
-// Generates docs/reference/sql.md from the tables in src/db/sql. Run this file with
+// Generates the end of docs/reference/sql.md from the tables in src/db/sql. Run this file with
 // STOCKADE_UPDATE=1 after changing one.
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -38,17 +38,9 @@ const pragmaTable = table(
   ]),
 );
 
-const page = `<!-- Generated from src/db/sql by test/db/sql/reference.test.ts. Do not edit. -->
-# SQL reference
+const marker = '<!-- Generated from here on by test/db/sql/reference.test.ts. Do not edit. -->\n';
 
-How Stockade treats each statement, pragma, function and virtual table of SQLite. See also the summary of [differences from SQLite](sqlite-differences.md).
-
-- **replicated**: can change the database, with the same result on every node.
-- **request-scoped**: applies until the request ends.
-- **read-only**: can be queried, but no write may depend on it.
-- **no effect**: accepted and ignored.
-- **refused**: the request fails with \`statement_refused\`, and nothing of it runs.
-
+const generated = `
 ## Statements
 
 ${tableOf(statementRules)}
@@ -70,6 +62,8 @@ ${tableOf(moduleRules)}
 
 test('docs/reference/sql.md is up to date', () => {
   const file = new URL('../../../docs/reference/sql.md', import.meta.url);
+  const [introduction = ''] = readFileSync(file, 'utf8').split(marker);
+  const page = `${introduction}${marker}${generated}`;
   if (process.env['STOCKADE_UPDATE'] === '1') writeFileSync(file, page);
   assert.equal(readFileSync(file, 'utf8'), page);
 });

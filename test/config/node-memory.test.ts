@@ -57,7 +57,7 @@ test('the API servers divide the memory for requests', (t) => {
 test('the sizing table is true, and the Helm chart and the systemd unit agree with it', (t) => {
   const bytesOf = (text = ''): number =>
     Number.parseInt(text, 10) * (/G/.test(text) ? 2 ** 30 : mib);
-  const rows = [...textOf('docs/guides/deployment.md').matchAll(/^\| (\d+ [MG]iB \|.*) \|$/gm)].map(
+  const rows = [...textOf('docs/guides/sizing.md').matchAll(/^\| (\d+ [MG]iB \|.*) \|$/gm)].map(
     ([, cells = '']) => cells.split(' | '),
   );
   for (const [budget, work, readers, account] of rows) {

@@ -1,5 +1,6 @@
-// Runs the commands of docs/guides/production.md, with a directory and ports for each machine. Then
-// it replaces the leader behind the shipped configuration of HAProxy.
+// Runs the commands of docs/guides/deployment.md#set-up-the-cluster, with a directory and ports for
+// each machine. Then it replaces the leader behind the shipped configuration of HAProxy.
+import { sectionOf } from '#test/support/manual.ts';
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
@@ -23,7 +24,7 @@ import { stockadeProgram } from '#test/support/programs.ts';
 
 const readShipped = (path: string): string =>
   readFileSync(new URL(`../../../${path}`, import.meta.url), 'utf8');
-const guide = readShipped('docs/guides/production.md');
+const guide = sectionOf('docs/guides/deployment.md', 'Set up the cluster');
 const serving = /"msg":"serving"/;
 
 test(

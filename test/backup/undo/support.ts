@@ -1,4 +1,5 @@
 // An archived database whose writes a test can undo, with the code of both kinds of loads.
+import { sectionOf } from '#test/support/manual.ts';
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -161,10 +162,8 @@ export const shop = `CREATE TABLE customer(id INTEGER PRIMARY KEY,
   INSERT INTO tag VALUES ('x', 1), ('y', 2);
   INSERT INTO orders(customer, cents, body) VALUES (1, 10, 'tea'), (1, 20, 'jam'), (2, 30, 'oil')`;
 
-const guide = readFileSync(new URL('../../../docs/guides/undo.md', import.meta.url), 'utf8');
-
 /** The blocks of code in a section of the guide. */
 export const examplesIn = (title: string): readonly string[] => {
-  const section = guide.split(/^## /m).find((text) => text.startsWith(`${title}\n`)) ?? '';
+  const section = sectionOf('docs/guides/undo.md', title);
   return Array.from(section.matchAll(/^```\w+\n(.*?)^```/gms), ([, code = '']) => code);
 };

@@ -1,4 +1,5 @@
-// Runs the commands of docs/guides/leaked-credential.md on three nodes, under writes.
+// Runs the commands of docs/guides/undo.md#a-credential-has-leaked on three nodes, under writes.
+import { sectionOf } from '#test/support/manual.ts';
 import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
@@ -18,12 +19,9 @@ import { execute } from '#test/http/hrana/client.ts';
 
 process.umask(0o077);
 
-const guide = readFileSync(
-  new URL('../../../docs/guides/leaked-credential.md', import.meta.url),
-  'utf8',
-);
+const guide = sectionOf('docs/guides/undo.md', 'A credential has leaked');
 const commandsBySection = new Map(
-  Array.from(guide.matchAll(/^## (.+?)\n.*?^```sh\n(.*?)^```/gms), ([, title, commands]) => [
+  Array.from(guide.matchAll(/^### (.+?)\n.*?^```sh\n(.*?)^```/gms), ([, title, commands]) => [
     title,
     commands,
   ]),

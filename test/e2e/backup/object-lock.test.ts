@@ -1,5 +1,7 @@
-// The settings, the policy and the commands of docs/guides/locked-backups.md, with a real S3 server
-// that enforces Object Lock.
+// The settings, the policy and the commands of
+// docs/guides/backups.md#backups-that-a-node-cannot-delete, with a real S3 server that enforces
+// Object Lock.
+import { sectionOf } from '#test/support/manual.ts';
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -21,10 +23,7 @@ import { restoreRows } from './stores.ts';
 
 process.umask(0o077);
 
-const guide = readFileSync(
-  join(import.meta.dirname, '../../../docs/guides/locked-backups.md'),
-  'utf8',
-);
+const guide = sectionOf('docs/guides/backups.md', 'Backups that a node cannot delete');
 const [lock, lifecycle, policy] = [...guide.matchAll(/```json\n(.*?)```/gs)].map(([, text = '']) =>
   JSON.parse(text),
 );

@@ -53,8 +53,8 @@ const runPage = (page: string, workspace: Workspace): string =>
     return `\`\`\`console\n${output.join('\n')}\n\`\`\``;
   });
 
-test('the output matches the examples in docs/reference/stockade-certs.md', (context) => {
-  const path = join(import.meta.dirname, '..', '..', 'docs', 'reference/stockade-certs.md');
+test('the output matches the examples in docs/guides/certificates.md', (context) => {
+  const path = join(import.meta.dirname, '..', '..', 'docs/guides/certificates.md');
   const page = readFileSync(path, 'utf8');
   const regenerated = runPage(page, createWorkspace(context));
   const { STOCKADE_WRITE_SCRIPTS: write } = process.env;

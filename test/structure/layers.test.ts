@@ -133,7 +133,7 @@ test('test has a directory for each part, and otherwise only those that span the
     'tools',
   ];
   const entries = readdirSync(join(root, 'test')).filter((name) => !name.startsWith('.'));
-  assert.deepEqual(entries.sort(), [...Object.keys(parts), ...spanning].sort());
+  assert.deepEqual(entries.sort(), [...Object.keys(parts), ...spanning, 'THREATS.md'].sort());
 });
 
 test('imports that violate a layer or module rule, or use ../, are reported', () => {

@@ -1,4 +1,4 @@
-// The API threats in docs/THREATS.md: ID or range of IDs, attack, and control.
+// The API threats in test/THREATS.md: ID or range of IDs, attack, and control.
 
 /** @import { Threat } from './threat-list.mjs' */
 

@@ -1,4 +1,4 @@
-// The threats in docs/THREATS.md: ID, attack or mistake, and control. `instead` explains why a row
+// The threats in test/THREATS.md: ID, attack or mistake, and control. `instead` explains why a row
 // has no test. IDs are never reused.
 
 /** @typedef {{ id: string, what: string, control: string, instead?: string }} Threat */

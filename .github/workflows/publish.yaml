@@ -1,5 +1,5 @@
 # Builds a release from its tag, and publishes it. Started by hand, it only builds.
-# docs/internals/publishing.md says what to set up first.
+# docs/internals/releasing.md#publishing says what to set up first.
 name: Publish
 on:
   push:

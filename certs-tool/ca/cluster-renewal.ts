@@ -1,5 +1,5 @@
-// The CA's side of renewal in a running cluster (docs/internals/formats/renewal.md). A member
-// supplies only its public keys: its name comes from the membership, its hosts from the CA.
+// The CA's side of renewal in a running cluster (docs/internals/formats.md#certificate-renewal). A
+// member supplies only its public keys: its name comes from the membership, its hosts from the CA.
 import { createPublicKey, sign } from 'node:crypto';
 import { CodedError, toCodedError } from '#base/errors.ts';
 import { nodeNameFrom } from '#base/identity/names.ts';

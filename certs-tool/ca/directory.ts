@@ -1,4 +1,4 @@
-// The authority directory (docs/internals/formats/authority-directory.md) stores the certificate
+// The authority directory (docs/internals/formats.md#authority-directory) stores the certificate
 // and key of each CA generation, records which generations issue and are trusted, and keeps the
 // inventory. Server processes never open it.
 

@@ -1,5 +1,5 @@
 // The inventory of issued, revoked and denied certificates: append-only JSON Lines files in the
-// authority directory (docs/internals/formats/authority-directory.md).
+// authority directory (docs/internals/formats.md#authority-directory).
 
 import { join } from 'node:path';
 import { CodedError } from '#base/errors.ts';

@@ -1,4 +1,4 @@
-// Encrypts private keys with scrypt and AES-256-GCM (docs/internals/formats/sealed-key.md).
+// Encrypts private keys with scrypt and AES-256-GCM (docs/internals/formats.md#encrypted-ca-key).
 // Encrypted PKCS#8 is not used because node:crypto derives its key with only 2,048 rounds.
 import {
   createCipheriv,

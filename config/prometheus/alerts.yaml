@@ -44,7 +44,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "A client of {{ or $labels.stockade_cluster $labels.cluster $labels.job }} left a transaction open until it expired, and other writes had to wait"
-          action: "Run `stockade top --sort longest` for its user and last statement, or `stockade queries` while one is open. See docs/guides/slow-application.md."
+          action: "Run `stockade top --sort longest` for its user and last statement, or `stockade queries` while one is open. See docs/guides/monitoring.md#the-application-is-slow."
       - alert: StockadeWritesSlow
         # It waits for longer than a migration may take, and the minimum ignores a periodic job on an
         # idle cluster. Prometheus 3 writes the bound as 1.0.
@@ -57,7 +57,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "More than a tenth of the writes to {{ or $labels.stockade_cluster $labels.cluster $labels.job }} take over a second"
-          action: "Run `stockade queries` to see what holds the writer. See docs/guides/slow-application.md."
+          action: "Run `stockade queries` to see what holds the writer. See docs/guides/monitoring.md#the-application-is-slow."
       - alert: StockadeStatementsFail
         # Applications rely on constraints. The minimum ignores typing errors on an idle cluster.
         expr: >-
@@ -68,7 +68,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "More than a tenth of the statements sent to {{ or $labels.stockade_cluster $labels.cluster $labels.job }} fail with {{ $labels.code }}"
-          action: "Run `stockade top --sort errors` to see the statements and their users. See docs/guides/slow-application.md#statements-fail."
+          action: "Run `stockade top --sort errors` to see the statements and their users. See docs/guides/monitoring.md#statements-fail."
       - alert: StockadeRequestsDenied
         # These requests have no statements that could count as failed. Anyone who reaches the port
         # can send them, so they do not page. Some clients try each request without a login first.
@@ -79,7 +79,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Most requests to {{ or $labels.stockade_cluster $labels.cluster $labels.job }} are denied, because of their credentials or permissions"
-          action: "Run `grep -h denied data/audit/audit.log* | tail` in the directory of a node that clients use, to see their addresses and tokens. See docs/guides/slow-application.md#statements-fail."
+          action: "Run `grep -h denied data/audit/audit.log* | tail` in the directory of a node that clients use, to see their addresses and tokens. See docs/guides/monitoring.md#statements-fail."
       # A node refuses writes with less free space than this.
       - record: instance:stockade_disk_reserved_bytes
         expr: clamp_max(stockade_disk_total_bytes / 10, 1024 * 1024 * 1024)
@@ -204,7 +204,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} could not continue the archive, and began a new timeline"
-          action: "Run `stockade backups` to see the moments that can still be restored. See docs/guides/point-in-time.md."
+          action: "Run `stockade backups` to see the moments that can still be restored. See docs/guides/restoring.md."
       - alert: StockadeBackupDamaged
         expr: delta(stockade_backup_damaged_objects[15m]) > 0
         labels: { severity: ticket }
@@ -336,26 +336,26 @@ groups:
         labels: { severity: page, alarm: archive_failed }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Run `stockade status` on that node to see the message. Fix the store. Writes continue, but only the nodes have them. See docs/guides/point-in-time.md#when-the-store-is-down"
+          action: "Run `stockade status` on that node to see the message. Fix the store. Writes continue, but only the nodes have them. See docs/guides/backups.md#when-the-store-is-down"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="archive_unknown"} == 1
         for: 10m
         labels: { severity: page, alarm: archive_unknown }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Run `stockade status` on that node to see the message. Give the leader the backup settings, or run `stockade transfer`. See docs/guides/point-in-time.md#when-the-leader-does-not-archive"
+          action: "Run `stockade status` on that node to see the message. Give the leader the backup settings, or run `stockade transfer`. See docs/guides/backups.md#when-the-leader-does-not-archive"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="archive_forked"} == 1
         labels: { severity: page, alarm: archive_forked }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Run `stockade status` on that node to see the message. Two clusters, or a node and its copy, use one store, or the cluster has started without writes that the store has. Save the history that you do not keep, and discard it. See docs/guides/backups.md#resolving-a-fork"
+          action: "Run `stockade status` on that node to see the message. Two clusters, or a node and its copy, use one store, or the cluster has started without writes that the store has. Save the history that you do not keep, and discard it. See docs/guides/restoring.md#resolving-a-fork"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="rebuild_failed"} == 1
         labels: { severity: page, alarm: rebuild_failed }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Run `stockade status` on that node to see the message. A cluster that starts from a backup cannot go on. Follow the advice in the message. See docs/guides/rebuilding.md"
+          action: "Run `stockade status` on that node to see the message. A cluster that starts from a backup cannot go on. Follow the advice in the message. See docs/guides/restoring.md#rebuilding-a-cluster"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="audit_failed"} == 1
         for: 1m
@@ -382,7 +382,7 @@ groups:
         labels: { severity: ticket, alarm: memory_low }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Run `stockade status` on that node to see the message. Give the node more memory. See docs/guides/deployment.md#memory"
+          action: "Run `stockade status` on that node to see the message. Give the node more memory. See docs/guides/sizing.md#memory"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="snapshot_failed"} == 1
         labels: { severity: ticket, alarm: snapshot_failed }
@@ -412,7 +412,7 @@ groups:
         labels: { severity: ticket, alarm: peer_outdated }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Run `stockade status` on that node to see the message. The named members are refused. Upgrade one minor release at a time, or all nodes at once. See docs/reference/upgrades.md#skipping-a-release"
+          action: "Run `stockade status` on that node to see the message. The named members are refused. Upgrade one minor release at a time, or all nodes at once. See docs/guides/upgrading.md#skipping-a-release"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="clock_differs"} == 1
         for: 2m
@@ -431,7 +431,7 @@ groups:
         labels: { severity: ticket, alarm: certificate_refused }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Run `stockade status` on that node to see the message. Correct the files in the message. The node uses the previous ones, and may not start again until then. See docs/guides/own-pki.md#files"
+          action: "Run `stockade status` on that node to see the message. Correct the files in the message. The node uses the previous ones, and may not start again until then. See docs/guides/certificates.md#files"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="renewal_failed"} == 1
         labels: { severity: ticket, alarm: renewal_failed }
@@ -475,7 +475,7 @@ groups:
         labels: { severity: ticket, alarm: store_failed }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Run `stockade status` on that node to see the message. Fix the reason in the message. The check of the store is retried. See docs/guides/point-in-time.md#automatic-checks"
+          action: "Run `stockade status` on that node to see the message. Fix the reason in the message. The check of the store is retried. See docs/guides/backups.md#automatic-checks"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="backup_damaged"} == 1
         labels: { severity: ticket, alarm: backup_damaged }
@@ -487,13 +487,13 @@ groups:
         labels: { severity: ticket, alarm: drill_failed }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Run `stockade status` on that node to see the message. Fix the reason in the message. The drill is retried. See docs/guides/point-in-time.md#automatic-checks"
+          action: "Run `stockade status` on that node to see the message. Fix the reason in the message. The drill is retried. See docs/guides/backups.md#automatic-checks"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="store_not_shared"} == 1
         labels: { severity: ticket, alarm: store_not_shared }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Run `stockade status` on that node to see the message. Check the store file, credentials and mount of this voter. If all followers have the alarm, check those of the leader. See docs/reference/backups.md#one-store-for-all-voters"
+          action: "Run `stockade status` on that node to see the message. Check the store file, credentials and mount of this voter. If all followers have the alarm, check those of the leader. See docs/guides/backups.md#one-store-for-all-voters"
       - alert: StockadeAlarm
         expr: stockade_alarm{alarm="cdc_failed"} == 1
         for: 2m

@@ -1,4 +1,4 @@
-// The program version, and the check of stored formats (docs/reference/compatibility.md).
+// The program version, and the check of stored formats (docs/guides/upgrading.md#compatibility).
 import { CodedError } from './errors.ts';
 
 /** Semantic version. `npm run generate` copies it from package.json. */

@@ -39,7 +39,7 @@ const verify = (path: string, options: { expect?: ChainHead; json?: true }): voi
       'audit_damaged',
       `the node detected modified files: ${changed.join(', ')}`,
       {
-        hint: 'Their lines are no longer part of the chain; see docs/internals/formats/audit-log.md.',
+        hint: 'Their lines are no longer part of the chain; see docs/internals/formats.md#audit-log.',
       },
     );
   }
@@ -50,7 +50,7 @@ const verify = (path: string, options: { expect?: ChainHead; json?: true }): voi
       'audit_damaged',
       `${missing} are missing, and were not removed by rotation`,
       {
-        hint: 'The remaining lines are intact; see docs/internals/formats/audit-log.md.',
+        hint: 'The remaining lines are intact; see docs/internals/formats.md#audit-log.',
       },
     );
   }

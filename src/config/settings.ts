@@ -225,7 +225,9 @@ export const sections = {
         'Where addresses of other nodes come from, in place of `cluster.join`.',
       ),
       name: text('DNS name to resolve, or key prefix in Consul and etcd (default `stockade`).'),
-      config: path('JSON file (mode 0600) with discovery options; see docs/guides/discovery.md.'),
+      config: path(
+        'JSON file (mode 0600) with discovery options; see docs/guides/cluster.md#discovery.',
+      ),
     },
     leaveOnStop: flag(
       false,

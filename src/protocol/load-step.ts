@@ -1,4 +1,4 @@
-// The log entries that replicate a database file; see docs/internals/formats/load.md.
+// The log entries that replicate a database file; see docs/internals/formats.md#loads.
 import type { WriteOrigin } from './command.ts';
 import { commandFormats } from './command-kind.ts';
 import { LoadStepSchema } from './generated/load_pb.js';

@@ -1,4 +1,4 @@
-// Replicated maintenance commands. See docs/internals/formats/command.md.
+// Replicated maintenance commands. See docs/internals/formats.md#log-entries.
 import type { Command } from './command.ts';
 import { commandFormats } from './command-kind.ts';
 import { MaintenanceSchema } from './generated/command_pb.js';

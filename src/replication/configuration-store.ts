@@ -1,7 +1,7 @@
 // Keeps the committed configuration (members, users, grants and the deny list) beyond the
 // compaction of its log entry. In format 2 the database does that, and the writer reports it at
 // startup. The switch to format 3 moves it to a file of the node, for good: from then on the writer
-// neither receives nor supplies it. See "Configuration" in docs/internals/formats/raft-log.md.
+// neither receives nor supplies it. See "Configuration" in docs/internals/formats.md.
 
 import { CodedError } from '#base/errors.ts';
 import { dataFormat } from '#base/version.ts';

@@ -1,6 +1,6 @@
 // Loads a database file or SQL text, on whichever node received it. Text that fits a log entry
 // becomes one ordinary write. Everything else becomes a database file, which is replicated in
-// chunks and then replaces the database. See docs/internals/formats/load.md.
+// chunks and then replaces the database. See docs/internals/formats.md#loads.
 
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';

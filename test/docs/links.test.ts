@@ -16,7 +16,9 @@ const filesIn = (directory: string): readonly string[] =>
 
 const files = [
   ...readdirSync(root).filter((name) => name.endsWith('.md')),
-  ...['.ci', 'certs-tool', 'clients', 'config', 'docs', 'src', 'test', 'tools'].flatMap(filesIn),
+  ...['.ci', '.github', 'certs-tool', 'clients', 'config', 'docs', 'src', 'test', 'tools'].flatMap(
+    filesIn,
+  ),
 ];
 
 const proseOf = (page: string): string => read(page).replace(/^```[\s\S]*?^```/gm, '');
@@ -52,12 +54,19 @@ test('every relative link leads to an existing file and heading', () => {
   );
 });
 
-test('every cited page of the manual exists, and has the quoted heading', () => {
-  const citation = /(?:"([^"\n]+)" in )?(?<![\w/.-])(docs\/[\w./-]*\w)/g;
+/** A page's path, with a quoted heading before it, perhaps on the last line, or an anchor after it. */
+const citation =
+  /(?:"([^"\n]+)" in\s+(?:(?:\/\/|\*|#) )?)?(?<![\w/.-])(?:\.\.\/)*(docs\/[\w./-]*\w)(?:#([\w-]+))?/g;
+
+test('every cited page of the manual exists, and has the quoted heading or the anchor', () => {
   const citations = files.flatMap((file) =>
-    [...read(file).matchAll(citation)].map(([, heading, path = '']) => ({ file, path, heading })),
+    [...read(file).matchAll(citation)].map(([, quoted, path = '', anchor]) => ({
+      file,
+      path,
+      heading: quoted ?? anchor,
+    })),
   );
-  assert.ok(citations.length > 50);
+  assert.ok(citations.filter(({ heading }) => heading !== undefined).length > 50);
   assert.deepEqual(
     citations.filter(({ path, heading }) => !resolves(path, heading)),
     [],
@@ -77,9 +86,9 @@ test('every path of the repository that a page or an npm script names exists', (
   );
 });
 
-test('the index lists every guide and reference page', () => {
+test('the index lists every page', () => {
   const index = read('docs/README.md');
-  const pages = ['docs/guides', 'docs/reference'].flatMap(filesIn);
+  const pages = filesIn('docs').filter((page) => page.endsWith('.md') && page !== 'docs/README.md');
   assert.deepEqual(
     pages.filter((page) => !index.includes(`(${page.slice('docs/'.length)})`)),
     [],

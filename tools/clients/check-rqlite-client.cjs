@@ -1,5 +1,5 @@
 // Runs rqlite-client (npm) unmodified. The argument is a follower's URL with credentials. Also
-// checks the limitations listed in docs/reference/rqlite.md.
+// checks the limitations listed in docs/guides/migrating.md#from-rqlite.
 const assert = require('node:assert/strict');
 // @ts-expect-error run.mjs installs this package next to a copy of this file.
 const { Client, QueryError } = require('rqlite-client');

@@ -49,7 +49,7 @@ const copyVoter = async ({ site, terminal }: StepContext): Promise<Machine> => {
   return copy;
 };
 
-/** backups.md, "Resolving a fork": a copy of a node has run. */
+/** "Resolving a fork" in docs/guides/restoring.md: a copy of a node has run. */
 const runCopy = async (context: StepContext, original: 'busy' | 'idle'): Promise<string> => {
   const { site, terminal, application, oracle } = context;
   await oracle.waitForArchive((await application.stop()).index, site.renewer);
@@ -82,7 +82,7 @@ const idleClone: Step = {
   run: (context) => runCopy(context, 'idle'),
 };
 
-/** backups.md, "Resolving a fork": a staging cluster gets production's settings. */
+/** "Resolving a fork" in docs/guides/restoring.md: a staging cluster gets production's settings. */
 const secondCluster: Step = {
   name: 'second-cluster',
   run: async (context) => {
@@ -102,7 +102,7 @@ const secondCluster: Step = {
   },
 };
 
-/** point-in-time.md, "When the leader does not archive". */
+/** "When the leader does not archive" in docs/guides/backups.md. */
 const forgottenSetting: Step = {
   name: 'forgotten-setting',
   votersMin: 2,
@@ -141,7 +141,7 @@ const ownStore: Step = {
   },
 };
 
-/** point-in-time.md, "When the store is down". */
+/** "When the store is down" in docs/guides/backups.md. */
 const missingStore: Step = {
   name: 'missing-store',
   run: async ({ site, oracle }) => {
@@ -154,7 +154,7 @@ const missingStore: Step = {
   },
 };
 
-/** certificates.md, "Appointing another voter". */
+/** "Appointing another voter" in docs/guides/certificates.md. */
 const removedRenewer: Step = {
   name: 'removed-renewer',
   votersMin: 2,

@@ -41,7 +41,7 @@ const requireNewCertificates = async (site: Site, work: () => Promise<unknown>):
     assert.ok(!before.includes(readFileSync(path, 'utf8')), `${path} was not renewed`);
 };
 
-/** cluster.md, "Adding a node". */
+/** "Adding a node" in docs/guides/cluster.md. */
 export const grow: Step = {
   name: 'grow',
   votersMax: 3,
@@ -53,7 +53,7 @@ export const grow: Step = {
   },
 };
 
-/** operations.md, "Read replicas". */
+/** "Read replicas" in docs/guides/operations.md. */
 const promote: Step = {
   name: 'promote',
   votersMax: 3,
@@ -68,7 +68,7 @@ const promote: Step = {
   },
 };
 
-/** operations.md, "Removing a node". */
+/** "Removing a node" in docs/guides/operations.md. */
 export const shrink: Step = {
   name: 'shrink',
   votersMin: 2,
@@ -80,7 +80,10 @@ export const shrink: Step = {
   },
 };
 
-/** recovery.md, "Replacing a node". The new node then leads, which shows what it lacks. */
+/**
+ * "Replacing a node" in docs/guides/recovery.md. The new node then leads, which shows what it
+ * lacks.
+ */
 const replace: Step = {
   name: 'replace',
   votersMin: 3,
@@ -100,14 +103,14 @@ const replace: Step = {
   },
 };
 
-/** operations.md, "Restarting". */
+/** "Restarting" in docs/guides/operations.md. */
 const transfer: Step = {
   name: 'transfer',
   votersMin: 2,
   run: async ({ site }) => (await site.pick().run('transfer')).trim(),
 };
 
-/** recovery.md: "A node is down, and its disk is intact". */
+/** docs/guides/recovery.md: a node is down, and its disk is intact. */
 const crash: Step = {
   name: 'crash',
   run: async ({ site, randomInteger }) => {
@@ -118,7 +121,7 @@ const crash: Step = {
   },
 };
 
-/** certificates.md, "Renewing". */
+/** "Renewing" in docs/guides/certificates.md. */
 const renew: Step = {
   name: 'renew',
   run: async ({ site }) => {
@@ -139,7 +142,7 @@ const finishRotation = async (renewer: Machine, terminal: Terminal): Promise<voi
   await terminal.run(...args);
 };
 
-/** certificates.md, "Replacing a CA". */
+/** "Replacing a CA" in docs/guides/certificates.md. */
 const rotateCa: Step = {
   name: 'rotate-ca',
   run: async ({ site, terminal }) => {
@@ -157,7 +160,10 @@ const rotateCa: Step = {
   },
 };
 
-/** recovery.md, "The quorum is lost". With the file that it offers, it keeps what was archived. */
+/**
+ * "The quorum is lost" in docs/guides/recovery.md. With the file that it offers, it keeps what was
+ * archived.
+ */
 const recover: Step = {
   name: 'recover',
   votersMin: 3,
@@ -185,7 +191,7 @@ const recover: Step = {
   },
 };
 
-/** point-in-time.md, "Get the data back". */
+/** "Get the data back" in docs/guides/restoring.md. */
 const restoreMoment: Step = {
   name: 'restore-moment',
   run: async ({ site, terminal, application, oracle }) => {
@@ -202,7 +208,7 @@ const restoreMoment: Step = {
   },
 };
 
-/** backups.md. */
+/** docs/guides/backups.md. */
 const restoreFile: Step = {
   name: 'restore-file',
   run: async (context) => {
@@ -218,7 +224,7 @@ const restoreFile: Step = {
   },
 };
 
-/** rebuilding.md, "Start again". It keeps what was archived. */
+/** "Start again" in docs/guides/restoring.md. It keeps what was archived. */
 const rebuild: Step = {
   name: 'rebuild',
   run: async ({ site, application, oracle }) => {

@@ -93,7 +93,7 @@ export class Site {
     machine.configure('cdc.enabled', true);
   }
 
-  /** Starts a cluster from what the store has: "Start again" in docs/guides/rebuilding.md. */
+  /** Starts a cluster from what the store has: "Start again" in docs/guides/restoring.md. */
   async startCluster(first: Machine): Promise<Client> {
     const place = ['--name', first.name, '--advertise', '127.0.0.1', ...first.portOptions];
     const rebuild = this.#client === undefined ? [] : ['--rebuild'];

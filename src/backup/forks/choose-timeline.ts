@@ -1,4 +1,4 @@
-// Decides which timeline a leader writes (docs/internals/formats/backup.md).
+// Decides which timeline a leader writes (docs/internals/formats.md#backup-stores).
 //
 // A timeline should hold the entries of one log, and a restore takes the highest timeline. Both
 // assumptions fail when a copy of a node writes to its original's store. Another timeline that such

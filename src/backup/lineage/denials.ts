@@ -1,6 +1,6 @@
 // Keeps the deny list in the store, so that a new cluster which trusts the same CAs refuses the
-// same certificates (docs/internals/formats/backup.md). Each object has the whole list, so it also
-// shows what was lifted.
+// same certificates (docs/internals/formats.md#backup-stores). Each object has the whole list, so
+// it also shows what was lifted.
 import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { isDeepStrictEqual } from 'node:util';

@@ -1,5 +1,5 @@
 // Which cluster in a store was rebuilt from which, and so whose state is the newest. As for backups
-// and segments, the names of the objects say everything (docs/internals/formats/backup.md).
+// and segments, the names of the objects say everything (docs/internals/formats.md#backup-stores).
 import type { ArchivePosition } from '#protocol/member.ts';
 
 /** What the names in a store say about one cluster. */

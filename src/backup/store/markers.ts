@@ -1,5 +1,5 @@
 // The small objects with which a cluster says what its backups and segments cannot
-// (docs/internals/formats/backup.md). Releases before 1.3 ignore them.
+// (docs/internals/formats.md#backup-stores). Releases before 1.3 ignore them.
 import { unreachable } from '#base/invariant.ts';
 import { type BackupStore, writeObject } from './backup-store.ts';
 

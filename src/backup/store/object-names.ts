@@ -1,5 +1,5 @@
-// The names and manifests of the objects in a store (docs/internals/formats/backup.md). Neither is
-// encrypted, so a node can continue and prune its archive without a private key.
+// The names and manifests of the objects in a store (docs/internals/formats.md#backup-stores).
+// Neither is encrypted, so a node can continue and prune its archive without a private key.
 import { createHash } from 'node:crypto';
 import * as Type from 'typebox';
 import { CodedError } from '#base/errors.ts';
@@ -128,7 +128,7 @@ const manifestSchema = Type.Object({
   isPurge: Type.Optional(Type.Boolean()),
   /** How many backups, including this one, are certain to be later than the last purge. */
   sincePurge: Type.Optional(count()),
-  /** Content hash of the database (docs/internals/formats/database.md). */
+  /** Content hash of the database (docs/internals/formats.md#database). */
   content: hexDigits(64),
   rows: count(),
   /** Size before compression. */

@@ -30,7 +30,7 @@ export const undoReportSchema = fields({
   suggestedColumns: texts,
   /** Full-text indexes that differ from their content, both with and without the script. */
   staleIndexes: texts,
-  /** The script is too long for one write request; see docs/internals/formats/load.md. */
+  /** The script is too long for one write request; see docs/internals/formats.md#loads. */
   isLongLoad: flag,
 });
 

@@ -1,5 +1,5 @@
-// Writes the SQL that reverses some archived writes; see docs/internals/undo.md. This process
-// chooses and downloads the entries, and a SQLite job does the rest.
+// Writes the SQL that reverses some archived writes; see docs/internals/architecture.md#undo. This
+// process chooses and downloads the entries, and a SQLite job does the rest.
 import { type ArchivedStatement, writeIn } from '#backup/archive/history.ts';
 import { readEntries } from '#backup/archive/segments.ts';
 import { type WriteConditions, WriteFilter } from '#backup/archive/write-filter.ts';

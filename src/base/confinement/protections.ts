@@ -59,7 +59,7 @@ export const missingProtections = (
 export const describeMissing = (missing: readonly MissingProtection[]): string =>
   missing.map(({ name, reason }) => `${name}: ${reason}`).join('; ');
 
-export const missingProtectionsHint = 'See docs/guides/confinement.md.';
+export const missingProtectionsHint = 'See docs/security/threat-model.md#confinement.';
 
 /**
  * Applies the setting to this process's future children, and returns what they will lack.

@@ -99,24 +99,24 @@ const table = {
     severity: 'page',
     alertAfterMinutes: 10,
     action: 'Fix the store. Writes continue, but only the nodes have them.',
-    guide: 'docs/guides/point-in-time.md#when-the-store-is-down',
+    guide: 'docs/guides/backups.md#when-the-store-is-down',
   },
   archive_unknown: {
     severity: 'page',
     alertAfterMinutes: 10,
     action: 'Give the leader the backup settings, or run `stockade transfer`.',
-    guide: 'docs/guides/point-in-time.md#when-the-leader-does-not-archive',
+    guide: 'docs/guides/backups.md#when-the-leader-does-not-archive',
   },
   archive_forked: {
     severity: 'page',
     action:
       'Two clusters, or a node and its copy, use one store, or the cluster has started without writes that the store has. Save the history that you do not keep, and discard it.',
-    guide: 'docs/guides/backups.md#resolving-a-fork',
+    guide: 'docs/guides/restoring.md#resolving-a-fork',
   },
   rebuild_failed: {
     severity: 'page',
     action: 'A cluster that starts from a backup cannot go on. Follow the advice in the message.',
-    guide: 'docs/guides/rebuilding.md',
+    guide: 'docs/guides/restoring.md#rebuilding-a-cluster',
   },
   audit_failed: {
     severity: 'page',
@@ -139,7 +139,7 @@ const table = {
   memory_low: {
     severity: 'ticket',
     action: 'Give the node more memory.',
-    guide: 'docs/guides/deployment.md#memory',
+    guide: 'docs/guides/sizing.md#memory',
   },
   snapshot_failed: {
     severity: 'ticket',
@@ -164,7 +164,7 @@ const table = {
     severity: 'ticket',
     action:
       'The named members are refused. Upgrade one minor release at a time, or all nodes at once.',
-    guide: 'docs/reference/upgrades.md#skipping-a-release',
+    guide: 'docs/guides/upgrading.md#skipping-a-release',
   },
   clock_differs: {
     severity: 'ticket',
@@ -181,7 +181,7 @@ const table = {
     severity: 'ticket',
     action:
       'Correct the files in the message. The node uses the previous ones, and may not start again until then.',
-    guide: 'docs/guides/own-pki.md#files',
+    guide: 'docs/guides/certificates.md#files',
   },
   renewal_failed: {
     severity: 'ticket',
@@ -219,7 +219,7 @@ const table = {
     severity: 'ticket',
     alertAfterMinutes: 10,
     action: 'Fix the reason in the message. The check of the store is retried.',
-    guide: 'docs/guides/point-in-time.md#automatic-checks',
+    guide: 'docs/guides/backups.md#automatic-checks',
   },
   backup_damaged: {
     severity: 'ticket',
@@ -229,13 +229,13 @@ const table = {
   drill_failed: {
     severity: 'ticket',
     action: 'Fix the reason in the message. The drill is retried.',
-    guide: 'docs/guides/point-in-time.md#automatic-checks',
+    guide: 'docs/guides/backups.md#automatic-checks',
   },
   store_not_shared: {
     severity: 'ticket',
     action:
       'Check the store file, credentials and mount of this voter. If all followers have the alarm, check those of the leader.',
-    guide: 'docs/reference/backups.md#one-store-for-all-voters',
+    guide: 'docs/guides/backups.md#one-store-for-all-voters',
   },
   cdc_failed: {
     severity: 'ticket',

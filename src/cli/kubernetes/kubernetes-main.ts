@@ -1,6 +1,6 @@
 // The entry point of `stockade-kubernetes`, which the pods and jobs of the Helm chart run
-// (docs/internals/helm-chart.md). Each command loads only its own code, because the sidecar stays
-// in memory.
+// (docs/internals/architecture.md#the-helm-chart). Each command loads only its own code, because
+// the sidecar stays in memory.
 import { Command } from '@commander-js/extra-typings';
 import { runProgram } from '#base/command-line/program.ts';
 import { parseRelease } from './release.ts';

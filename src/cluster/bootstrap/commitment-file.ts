@@ -1,6 +1,6 @@
 // `<data>/bootstrap-commitment.json` binds this node to one initial configuration. It is synced
 // before the commitment is sent and removed once the cluster exists. Format:
-// docs/internals/formats/bootstrap-commitment.md.
+// docs/internals/formats.md#bootstrap.
 import { join } from 'node:path';
 import * as Type from 'typebox';
 import { CodedError } from '#base/errors.ts';

@@ -43,7 +43,7 @@ export type Decision =
   | { readonly kind: 'agree'; readonly creator: InitialMember; readonly digest: string };
 
 /** A reason that has this, also one of another node, lasts until the operator acts. */
-export const lostCreatorAdvice = 'see "If the first node is lost" in docs/guides/rebuilding.md';
+export const lostCreatorAdvice = 'see "If the first node is lost" in docs/guides/restoring.md';
 
 const wait = (reason: string): Decision => ({ kind: 'wait', reason });
 const refuse = (reason: string, hint: string): Decision => ({ kind: 'refuse', reason, hint });
@@ -132,7 +132,7 @@ const checkExistingCluster = (
   if (member === undefined) return undefined;
   return refuse(
     `${member.name} at ${member.address} already belongs to a cluster without this node: ${member.introduction.nonMemberReason}`,
-    `If this node replaces a member, remove that one first, and give this one a new key (docs/guides/own-pki.md). To join, run this on a voter and start this node again: stockade admit --node '${formatMemberArgument(self)}'`,
+    `If this node replaces a member, remove that one first, and give this one a new key (docs/guides/certificates.md#add-or-replace-a-member). To join, run this on a voter and start this node again: stockade admit --node '${formatMemberArgument(self)}'`,
   );
 };
 

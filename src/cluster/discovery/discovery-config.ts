@@ -92,7 +92,9 @@ export function* discoveryPaths(path: string | undefined, files: FileReader): Ge
 }
 
 const invalidFile = (path: string, reason: string): CodedError =>
-  new CodedError('config_invalid', `${path}: ${reason}`, { hint: 'See docs/guides/discovery.md.' });
+  new CodedError('config_invalid', `${path}: ${reason}`, {
+    hint: 'See docs/guides/cluster.md#discovery.',
+  });
 
 const readStoreAccess = (
   { endpoints, ca, certificate, key }: Type.Static<typeof storeFile>,

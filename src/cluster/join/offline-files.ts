@@ -1,6 +1,6 @@
-// The request and response files of an offline join (docs/internals/formats/offline-join.md). They
-// may have been modified in transit. This module checks only their structure; callers verify the
-// content.
+// The request and response files of an offline join (docs/internals/formats.md#offline-join-files).
+// They may have been modified in transit. This module checks only their structure; callers verify
+// the content.
 import * as Type from 'typebox';
 import { CodedError } from '#base/errors.ts';
 import { parseJsonFile } from '#base/json/schema.ts';

@@ -1,5 +1,5 @@
 // Join tokens: `STK1-<name>-<base32>`. A token lets a joining node and a cluster authenticate each
-// other. The fixed prefix helps secret scanners. Format: docs/internals/formats/join-token.md.
+// other. The fixed prefix helps secret scanners. Format: docs/internals/formats.md#join-token.
 
 import { hash } from 'node:crypto';
 import { CodedError } from '#base/errors.ts';

@@ -1,5 +1,6 @@
-// The messages of certificate renewal (docs/internals/formats/renewal.md). Nodes never ask for a
-// certificate: the holder of the CA keys asks each member for a report, and sends it signed orders.
+// The messages of certificate renewal (docs/internals/formats.md#certificate-renewal). Nodes never
+// ask for a certificate: the holder of the CA keys asks each member for a report, and sends it
+// signed orders.
 import { X509Certificate } from 'node:crypto';
 import * as Type from 'typebox';
 import { count } from '#base/json/shapes.ts';

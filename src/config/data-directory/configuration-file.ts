@@ -1,5 +1,5 @@
 // Reads and writes `raft/configuration.json`, which keeps the members, users and deny list of log
-// entries that were compacted. See docs/internals/formats/raft-log.md.
+// entries that were compacted. See docs/internals/formats.md#raft-log.
 
 import { hash } from 'node:crypto';
 import { join } from 'node:path';

@@ -1,5 +1,5 @@
 // Stores change events in a separate database of bounded size, dropping the oldest first. Only the
-// writer writes to it. See docs/internals/formats/changes.md.
+// writer writes to it. See docs/internals/formats.md#captured-changes.
 import { dirname, join } from 'node:path';
 import { CodedError } from '#base/errors.ts';
 import type { FileSystem } from '#base/io/file-system.ts';

@@ -33,7 +33,7 @@ export interface UploadOptions extends FileEffects {
   readonly requestLimits?: RequestLimits | undefined;
 }
 
-/** How the input is loaded; see docs/internals/formats/load.md. */
+/** How the input is loaded; see docs/internals/formats.md#loads. */
 export type UploadPlan =
   | { readonly kind: 'request'; readonly text: string }
   /** `bytes`: how much data a build has to go through. */

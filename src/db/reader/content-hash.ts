@@ -1,5 +1,5 @@
 // Hashes the logical content of a database, independently of its page layout. The encoding is
-// specified in docs/internals/formats/database.md and is versioned, because replicas compare the
+// specified in docs/internals/formats.md#database and is versioned, because replicas compare the
 // digests.
 
 import { createHash, type Hash } from 'node:crypto';

@@ -1,5 +1,5 @@
 // The applied log position and other metadata. They are stored in the database so that they commit
-// atomically with the data. See docs/internals/formats/database.md.
+// atomically with the data. See docs/internals/formats.md#database.
 
 import { CodedError } from '#base/errors.ts';
 import { invariant } from '#base/invariant.ts';

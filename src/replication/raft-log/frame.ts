@@ -1,5 +1,5 @@
 // The frame around a batch. Its salted checksums detect torn writes and stale data in reused files.
-// See docs/internals/formats/raft-log.md.
+// See docs/internals/formats.md#raft-log.
 import { crc32 } from 'node:zlib';
 
 /** Bytes before the payload. */

@@ -1,4 +1,4 @@
-// Encodes and verifies the hash chain of the audit log (docs/internals/formats/audit-log.md).
+// Encodes and verifies the hash chain of the audit log (docs/internals/formats.md#audit-log).
 //
 // Each line holds its own hash and that of the previous line, so a changed, missing or inserted
 // line is detected. Detecting truncation requires a line's number and hash from another source.

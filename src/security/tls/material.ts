@@ -293,7 +293,7 @@ export const peerCertificateIdentity = (pem: string): CertificateIdentity => {
   if (identity.kind !== 'refused') return identity;
   throw certificateError(
     `the peer certificate is not a valid node certificate (${identity.reason})`,
-    'It needs serverAuth, clientAuth and one URI, spiffe://CLUSTER/node/NAME. Use `stockade-certs node`, or see docs/guides/own-pki.md.',
+    'It needs serverAuth, clientAuth and one URI, spiffe://CLUSTER/node/NAME. Use `stockade-certs node`, or see docs/guides/certificates.md#peers.',
   );
 };
 

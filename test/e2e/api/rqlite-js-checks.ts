@@ -1,5 +1,5 @@
 // What rqlite-js must be able to do when it is connected to a follower.
-// docs/reference/rqlite.md lists what each client supports.
+// docs/guides/migrating.md#from-rqlite lists what each client supports.
 import assert from 'node:assert/strict';
 import { text } from 'node:stream/consumers';
 import type { DataApiClient } from 'rqlite-js';

@@ -19,7 +19,7 @@ process.umask(0o077);
 const schema = [
   'CREATE TABLE t(id INTEGER PRIMARY KEY, k UNIQUE, v CHECK (v <> 13))',
   'CREATE TABLE child(id INTEGER PRIMARY KEY, parent REFERENCES t ON DELETE CASCADE, note)',
-  // Without it, SQLite keeps last_insert_rowid() after an orphan; see sqlite-differences.md.
+  // Without it, SQLite keeps last_insert_rowid() after an orphan; see docs/reference/sql.md.
   'CREATE TRIGGER idle AFTER INSERT ON child BEGIN SELECT 1; END',
   'CREATE TABLE log(k)',
   // Only the replicas are compared in it. Its values depend on the numbers of the statements.

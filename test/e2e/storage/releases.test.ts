@@ -1,5 +1,5 @@
 // This version opens the data directory and the archive of every release (release-data-main.ts).
-// If this test fails, the change has broken a format: see docs/reference/compatibility.md.
+// If this test fails, the change has broken a format: see docs/guides/upgrading.md#compatibility.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';

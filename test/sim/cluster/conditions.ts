@@ -28,7 +28,7 @@ export const conditionOf = ({ scheduler, machines }: World, machine: Machine): C
   if (volume.isHung || machine.hasHungWriter || machine.isLost) return 'broken';
   if (volume.freeBytes < criticalBytes * hysteresis) return 'full';
   if (node !== undefined && node.phase !== 'running') return 'stopping';
-  // It cannot know yet that its fault is over: see the limits in docs/reference/operations.md.
+  // It cannot know yet that its fault is over: see the limits in docs/guides/operations.md.
   if (node?.rankWatch.ranking.hasGivenUpWriting === true) return 'resigned';
   // A snapshot takes as long as the database is large.
   const lastIndex = lastIndexOf(volume.log.durable);

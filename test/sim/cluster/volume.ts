@@ -12,7 +12,7 @@ import type { World } from './world.ts';
 
 /** The levels are shares of the disk, so a small one serves as well. */
 export const diskBytes = 100_000;
-/** The levels that docs/reference/recovery.md states. A node leaves each 5% above it. */
+/** The levels that docs/guides/recovery.md states. A node leaves each 5% above it. */
 export const [lowBytes, criticalBytes] = [diskBytes / 10, diskBytes / 40];
 
 /** What an INSERT adds, and a DELETE frees. It takes some 40 to get from low to critical. */

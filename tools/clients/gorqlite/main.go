@@ -1,5 +1,5 @@
 // Runs gorqlite unmodified. The argument is a follower's URL with credentials. Also checks the
-// limitations listed in docs/reference/rqlite.md.
+// limitations listed in docs/guides/migrating.md#from-rqlite.
 package main
 
 import (

@@ -170,26 +170,26 @@ spec:
           labels: { severity: page, alarm: archive_failed }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Run `stockade status` in that pod to see the message. Fix the store. Writes continue, but only the nodes have them. See docs/guides/point-in-time.md#when-the-store-is-down"
+            action: "Run `stockade status` in that pod to see the message. Fix the store. Writes continue, but only the nodes have them. See docs/guides/backups.md#when-the-store-is-down"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="archive_unknown", {{ $cluster }}} == 1
           for: 10m
           labels: { severity: page, alarm: archive_unknown }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Run `stockade status` in that pod to see the message. Give the leader the backup settings, or run `stockade transfer`. See docs/guides/point-in-time.md#when-the-leader-does-not-archive"
+            action: "Run `stockade status` in that pod to see the message. Give the leader the backup settings, or run `stockade transfer`. See docs/guides/backups.md#when-the-leader-does-not-archive"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="archive_forked", {{ $cluster }}} == 1
           labels: { severity: page, alarm: archive_forked }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Run `stockade status` in that pod to see the message. Two clusters, or a node and its copy, use one store, or the cluster has started without writes that the store has. Save the history that you do not keep, and discard it. See docs/guides/backups.md#resolving-a-fork"
+            action: "Run `stockade status` in that pod to see the message. Two clusters, or a node and its copy, use one store, or the cluster has started without writes that the store has. Save the history that you do not keep, and discard it. See docs/guides/restoring.md#resolving-a-fork"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="rebuild_failed", {{ $cluster }}} == 1
           labels: { severity: page, alarm: rebuild_failed }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Run `stockade status` in that pod to see the message. A cluster that starts from a backup cannot go on. Follow the advice in the message. See docs/guides/rebuilding.md"
+            action: "Run `stockade status` in that pod to see the message. A cluster that starts from a backup cannot go on. Follow the advice in the message. See docs/guides/restoring.md#rebuilding-a-cluster"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="audit_failed", {{ $cluster }}} == 1
           for: 1m
@@ -216,7 +216,7 @@ spec:
           labels: { severity: ticket, alarm: memory_low }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Run `stockade status` in that pod to see the message. Give the node more memory. See docs/guides/deployment.md#memory"
+            action: "Run `stockade status` in that pod to see the message. Give the node more memory. See docs/guides/sizing.md#memory"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="snapshot_failed", {{ $cluster }}} == 1
           labels: { severity: ticket, alarm: snapshot_failed }
@@ -246,7 +246,7 @@ spec:
           labels: { severity: ticket, alarm: peer_outdated }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Run `stockade status` in that pod to see the message. The named members are refused. Upgrade one minor release at a time, or all nodes at once. See docs/reference/upgrades.md#skipping-a-release"
+            action: "Run `stockade status` in that pod to see the message. The named members are refused. Upgrade one minor release at a time, or all nodes at once. See docs/guides/upgrading.md#skipping-a-release"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="clock_differs", {{ $cluster }}} == 1
           for: 2m
@@ -265,7 +265,7 @@ spec:
           labels: { severity: ticket, alarm: certificate_refused }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Run `stockade status` in that pod to see the message. Correct the files in the message. The node uses the previous ones, and may not start again until then. See docs/guides/own-pki.md#files"
+            action: "Run `stockade status` in that pod to see the message. Correct the files in the message. The node uses the previous ones, and may not start again until then. See docs/guides/certificates.md#files"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="renewal_failed", {{ $cluster }}} == 1
           labels: { severity: ticket, alarm: renewal_failed }
@@ -309,7 +309,7 @@ spec:
           labels: { severity: ticket, alarm: store_failed }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Run `stockade status` in that pod to see the message. Fix the reason in the message. The check of the store is retried. See docs/guides/point-in-time.md#automatic-checks"
+            action: "Run `stockade status` in that pod to see the message. Fix the reason in the message. The check of the store is retried. See docs/guides/backups.md#automatic-checks"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="backup_damaged", {{ $cluster }}} == 1
           labels: { severity: ticket, alarm: backup_damaged }
@@ -321,13 +321,13 @@ spec:
           labels: { severity: ticket, alarm: drill_failed }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Run `stockade status` in that pod to see the message. Fix the reason in the message. The drill is retried. See docs/guides/point-in-time.md#automatic-checks"
+            action: "Run `stockade status` in that pod to see the message. Fix the reason in the message. The drill is retried. See docs/guides/backups.md#automatic-checks"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="store_not_shared", {{ $cluster }}} == 1
           labels: { severity: ticket, alarm: store_not_shared }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Run `stockade status` in that pod to see the message. Check the store file, credentials and mount of this voter. If all followers have the alarm, check those of the leader. See docs/reference/backups.md#one-store-for-all-voters"
+            action: "Run `stockade status` in that pod to see the message. Check the store file, credentials and mount of this voter. If all followers have the alarm, check those of the leader. See docs/guides/backups.md#one-store-for-all-voters"
         - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="cdc_failed", {{ $cluster }}} == 1
           for: 2m

@@ -1,5 +1,5 @@
 // The fastify plugin for Hrana over HTTP, in JSON: the protocol of libSQL's clients and of the
-// ORMs that use them. See docs/guides/orms.md.
+// ORMs that use them. See docs/reference/libsql.md.
 
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import type { FastifyReply } from 'fastify';

@@ -1,6 +1,6 @@
 // Hrana over WebSocket, in JSON. A socket carries many streams. The requests of one stream run in
 // order, each through an interpreter of its own, and different streams run concurrently. Streams
-// stay in this process, so they need no batons. See docs/guides/orms.md.
+// stay in this process, so they need no batons. See docs/reference/libsql.md.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { WebSocket } from '@fastify/websocket';

@@ -1,5 +1,5 @@
 // A Hrana stream: the protocol's version of a SQLite connection. It runs statements, and follows
-// the state of its transaction, of which it has at most one. See docs/guides/orms.md.
+// the state of its transaction, of which it has at most one. See docs/reference/libsql.md.
 //
 // A baton that carries a transaction may have been used before, and only the leader can tell. To
 // ask first would cost a round trip while the writer is held. The stream's calls carry a *claim* to

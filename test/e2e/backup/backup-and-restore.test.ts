@@ -1,5 +1,5 @@
 // Scheduled backups, bootstrapping from a backup, and the restore procedure of
-// docs/guides/recovery.md.
+// docs/guides/restoring.md.
 import assert from 'node:assert/strict';
 import { appendFileSync, existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

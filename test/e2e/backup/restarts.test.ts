@@ -33,7 +33,7 @@ test('a node that returns from a disk snapshot pages, and the newer writes stay'
   await node.untilArchived();
   assert.match((await restoreRows(t, storeFile)).stderr, /more than one history/);
 
-  // The steps of docs/guides/backups.md.
+  // The steps of "Resolving a fork" in docs/guides/restoring.md.
   const passwordFile = join(dirname(directory), 'admin.password');
   const other = ['--store', storeFile, '--timeline', '1', '--force'];
   for (const command of [

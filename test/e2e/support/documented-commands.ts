@@ -1,12 +1,12 @@
-// Extracts commands from docs/guides/recovery.md, so that tests run exactly what is documented.
+// Extracts commands from docs/guides/recovery.md and docs/guides/restoring.md, so that tests run
+// exactly what is documented.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-const text = readFileSync(
-  join(import.meta.dirname, '..', '..', '..', 'docs', 'guides/recovery.md'),
-  'utf8',
-);
+const text = ['docs/guides/recovery.md', 'docs/guides/restoring.md']
+  .map((page) => readFileSync(join(import.meta.dirname, '..', '..', '..', page), 'utf8'))
+  .join('');
 
 /** The code blocks marked as runnable, by name. */
 export const documentedCommands: ReadonlyMap<string, string> = new Map(

@@ -54,7 +54,7 @@ test('every relative link leads to an existing file and heading', () => {
   );
 });
 
-/** A page's path, with a quoted heading before it, perhaps on the last line, or an anchor after it. */
+/** A page's path, after a quoted heading, which may be one line above, or before an anchor. */
 const citation =
   /(?:"([^"\n]+)" in\s+(?:(?:\/\/|\*|#) )?)?(?<![\w/.-])(?:\.\.\/)*(docs\/[\w./-]*\w)(?:#([\w-]+))?/g;
 

@@ -1,5 +1,4 @@
 // An archived database whose writes a test can undo, with the code of both kinds of loads.
-import { sectionOf } from '#test/support/manual.ts';
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -18,6 +17,7 @@ import { decodeStatements } from '#protocol/statement-codec.ts';
 import { ArchivedDatabase, startSqlite } from '#test/backup/support.ts';
 import { stepsOf } from '#test/db/load/support.ts';
 import { effects, readerIn, type TestStatement, temporaryDirectory } from '#test/db/support.ts';
+import { sectionOf } from '#test/support/manual.ts';
 
 export const loadKinds = ['short', 'long'] as const;
 

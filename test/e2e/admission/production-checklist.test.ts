@@ -1,6 +1,5 @@
 // Runs the commands of docs/guides/deployment.md#set-up-the-cluster, with a directory and ports for
 // each machine. Then it replaces the leader behind the shipped configuration of HAProxy.
-import { sectionOf } from '#test/support/manual.ts';
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
@@ -20,6 +19,7 @@ import { killAndWait } from '#test/e2e/support/run-node.ts';
 import { RunningCommand } from '#test/harness/command.ts';
 import { freePortBase } from '#test/harness/ports.ts';
 import { eventually } from '#test/harness/wait.ts';
+import { sectionOf } from '#test/support/manual.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 
 const readShipped = (path: string): string =>

@@ -1,5 +1,4 @@
 // Runs the commands of docs/guides/undo.md#a-credential-has-leaked on three nodes, under writes.
-import { sectionOf } from '#test/support/manual.ts';
 import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
@@ -16,6 +15,7 @@ import type { Cluster } from '#test/harness/cluster.ts';
 import { sendRequest } from '#test/harness/request.ts';
 import { eventually } from '#test/harness/wait.ts';
 import { execute } from '#test/http/hrana/client.ts';
+import { sectionOf } from '#test/support/manual.ts';
 
 process.umask(0o077);
 

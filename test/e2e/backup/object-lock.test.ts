@@ -1,11 +1,10 @@
 // The settings, the policy and the commands of
 // docs/guides/backups.md#backups-that-a-node-cannot-delete, with a real S3 server that enforces
 // Object Lock.
-import { sectionOf } from '#test/support/manual.ts';
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
@@ -18,6 +17,7 @@ import { administrator, startSeaweed } from '#test/e2e/infrastructure/encrypted-
 import { requires } from '#test/e2e/infrastructure/programs.ts';
 import { stockade } from '#test/harness/command.ts';
 import { eventually } from '#test/harness/wait.ts';
+import { sectionOf } from '#test/support/manual.ts';
 import { SingleNode } from './single-node.ts';
 import { restoreRows } from './stores.ts';
 

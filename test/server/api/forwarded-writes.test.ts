@@ -14,12 +14,19 @@ test('a replica is denied, and the clients of a voter that is being removed may 
   const codes: unknown[] = [];
   const writes = new ForwardedWrites(
     members,
-    { record: (events) => codes.push(...events.map(({ code }) => code)) } as never,
+    { record: (events) => void codes.push(...events.map(({ code }) => code)) },
     () => false,
   );
-  const header = { kind: 'execute', user: 'app', credential: '', tokenId: '', requestId: '', clientAddress: '' };
+  const header: ForwardHeader = {
+    kind: 'execute',
+    user: 'app',
+    tokenId: '',
+    requestId: '',
+    clientAddress: '',
+    transactionId: '',
+  };
   const isRefused = ['voter', 'replica', 'removed'].map(
-    (name) => writes.check(nodeNameFrom(name), header as ForwardHeader) !== undefined,
+    (name) => writes.check(nodeNameFrom(name), header) !== undefined,
   );
   assert.deepEqual(isRefused, [false, true, true]);
   assert.deepEqual(codes, [undefined, 'permission_denied', 'not_ready']);

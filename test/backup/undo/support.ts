@@ -17,6 +17,7 @@ import { decodeStatements } from '#protocol/statement-codec.ts';
 import { ArchivedDatabase, startSqlite } from '#test/backup/support.ts';
 import { stepsOf } from '#test/db/load/support.ts';
 import { effects, readerIn, type TestStatement, temporaryDirectory } from '#test/db/support.ts';
+import { sectionOf } from '#test/support/manual.ts';
 
 export const loadKinds = ['short', 'long'] as const;
 
@@ -161,10 +162,8 @@ export const shop = `CREATE TABLE customer(id INTEGER PRIMARY KEY,
   INSERT INTO tag VALUES ('x', 1), ('y', 2);
   INSERT INTO orders(customer, cents, body) VALUES (1, 10, 'tea'), (1, 20, 'jam'), (2, 30, 'oil')`;
 
-const guide = readFileSync(new URL('../../../docs/guides/undo.md', import.meta.url), 'utf8');
-
 /** The blocks of code in a section of the guide. */
 export const examplesIn = (title: string): readonly string[] => {
-  const section = guide.split(/^## /m).find((text) => text.startsWith(`${title}\n`)) ?? '';
+  const section = sectionOf('docs/guides/undo.md', title);
   return Array.from(section.matchAll(/^```\w+\n(.*?)^```/gms), ([, code = '']) => code);
 };

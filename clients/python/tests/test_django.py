@@ -81,6 +81,8 @@ def test_dumpdata_flush_loaddata_and_inspectdb(products, tmp_path):
     output_of("loaddata", dump)
     assert output_of("dumpdata", "shop") == dump.read_text()
     assert "models.ForeignKey('ShopProduct'" in output_of("inspectdb", "shop_review")
+    # Its generated column has translated calls.
+    assert "name = models.CharField(unique=True" in output_of("inspectdb", "shop_product")
 
 
 def test_the_admin_logs_in_lists_edits_and_deletes(products):

@@ -205,6 +205,12 @@ def test_statistics_of_values_that_are_close_together(shop, center, offsets):
     assert list(ours.order_by("duration")) == expected
 
 
+def test_statistics_skip_null(shop):
+    store(shop, [{"integer": 1}, {}, {"integer": 5}])
+    statistics = {"a": models.StdDev("integer"), "b": models.Variance("real")}
+    assert shop.Sample.objects.aggregate(**statistics) == {"a": 2, "b": None}
+
+
 PATTERNS = [
     *(r"^\w+$", r"\d", r"\s", r"\W$", r"[^\d\s]", r"^[a-z]+\Z", "^.$", "(?s)^.$", "(?m)^b$", "^$"),
     *("a{,2}b", "^(a|é)*?$", r"\bé\b", "i", "k", "ß", "[^i]", r"(?a)\w\b", "(?a:k)", "(?-i:A)b"),

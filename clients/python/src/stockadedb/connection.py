@@ -105,7 +105,7 @@ class Connection:
         autocommit: bool | int = LEGACY_TRANSACTION_CONTROL,
         foreign_keys: bool | None = None,
     ) -> None:
-        if not timeout >= 0:
+        if not (isinstance(timeout, int | float) and timeout >= 0):
             raise ValueError("The timeout must be a number of seconds, and not negative")
         url_list = url_list_from(urls)
         cluster = self._cluster_for(url_list, Login(token, token_file, ca, cert, key))

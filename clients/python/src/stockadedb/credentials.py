@@ -7,6 +7,7 @@ import os
 import pathlib
 import re
 import ssl
+import stat
 import tempfile
 import weakref
 from collections.abc import Callable, Iterator
@@ -173,8 +174,9 @@ def _tls_context(ca: str | None, cert: str | None, key: str | None) -> ssl.SSLCo
 @contextlib.contextmanager
 def _plain_pem(path: str | None) -> Iterator[str | None]:
     """The file, or a private copy in UTF-8, because `ssl` takes a key only from a file."""
-    # A pipe can be read only once.
-    content = pathlib.Path(path).read_bytes() if path and os.path.isfile(path) else b""
+    # A pipe can be read only once. Unlike `ssl`, `stat` names a file that is missing.
+    is_file = path and stat.S_ISREG(os.stat(path).st_mode)
+    content = pathlib.Path(path).read_bytes() if path and is_file else b""
     # OpenSSL skips the mark of UTF-8 at the start of a file.
     if not content.startswith(_UTF16_MARKS) and codecs.BOM_UTF8 not in content[1:]:
         yield path

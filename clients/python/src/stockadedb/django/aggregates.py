@@ -12,9 +12,9 @@ def _variance(value: str, clause: str, lost_degrees: int) -> str:
     count = f"count({value}) {clause}"
     deviations = (
         "WITH _list (_json) AS MATERIALIZED "
-        f"(SELECT '[' || group_concat(quote({value})) {clause} || ']'), "
+        f"(SELECT '[' || group_concat(nullif(quote({value}), 'NULL')) {clause} || ']'), "
         "_values (_v) AS MATERIALIZED "
-        "(SELECT value FROM _list, json_each(_json) WHERE value IS NOT NULL), "
+        "(SELECT value FROM _list, json_each(_json)), "
         "_shifted (_d) AS (SELECT _v - (SELECT _v FROM _values LIMIT 1) FROM _values) "
         "SELECT avg(pow(_d - (SELECT avg(_d) FROM _shifted), 2)) FROM _shifted"
     )

@@ -52,10 +52,12 @@ class DatabaseWrapper(base.DatabaseWrapper):
             return super().get_connection_params()
         options = self.settings_dict["OPTIONS"]
         has_address = any(self.settings_dict[key] for key in ("HOST", "PORT", "USER", "PASSWORD"))
-        if has_address or "urls" not in options or not options.keys() <= set(_OPTIONS):
+        unknown = "".join(f", not {key!r}" for key in options if key not in _OPTIONS)
+        if has_address or "urls" not in options or unknown:
             raise ImproperlyConfigured(
                 f"DATABASES[{self.alias!r}] takes its login from OPTIONS, which needs urls and may "
-                f"have only {', '.join(_OPTIONS)}. HOST, PORT, USER and PASSWORD must be empty"
+                f"have only {', '.join(_OPTIONS)}{unknown}. "
+                "HOST, PORT, USER and PASSWORD must be empty"
             )
         return options
 

@@ -31,6 +31,7 @@ _BEFORE_TABLE = {"INTO", "TABLE", "VIEW", "EXISTS", "REFERENCES", "WITH", "RECUR
 #: These bind more tightly than REGEXP, so they would continue its pattern.
 _OPERATORS = {*"|&+-*/%<>", "COLLATE"}
 _RANDOM = re.compile(r"\brandom(blob)?\s*\(", re.IGNORECASE)
+_QUOTED_OR_COMMA = re.compile(r"""('[^']*'|"[^"]*")|, """)
 _AGGREGATE = re.compile(r"AVG|COUNT|\w*GROUP_\w+|MAX|MEDIAN|MIN|PERCENTILE\w*|STRING_AGG|SUM|TOTAL")
 #: A longer argument is computed once, in a subquery. A column is shorter.
 _COPIED_CHARACTERS_MAX = 150
@@ -144,6 +145,9 @@ class _Translation:
             sql = self._scalar(name, spans)
         if len(sql) > _CALL_CHARACTERS_MAX:
             raise not_supported(f"such deeply nested calls of {name}")
+        if self._is_ddl:
+            # Django finds the columns of a table by splitting its SQL at each comma with a space.
+            sql = _QUOTED_OR_COMMA.sub(lambda match: match[1] or ",", sql)
         # Like the result of a function, that of the plus sign has no affinity.
         return f"(+({sql}))", end
 

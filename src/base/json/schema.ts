@@ -134,8 +134,10 @@ export const describeSchema = (schema: Keywords): string => {
   if (type === 'boolean') return 'true or false';
   if (type === 'string')
     return `a string${sizes(schema.minLength, schema.maxLength, 'characters')}`;
-  if (type === 'array') return `an array${sizes(schema.minItems, schema.maxItems, 'items')}`;
-  const noun = [type].flat().map((name) => (name === 'null' ? name : withArticle(name)));
+  const noun = [type].flat().map((name) => {
+    if (name === 'array') return `an array${sizes(schema.minItems, schema.maxItems, 'items')}`;
+    return name === 'null' ? name : withArticle(name);
+  });
   const range = minimum === undefined ? '' : ` from ${minimum}`;
   return `${noun.join(' or ')}${range}${maximum === undefined ? '' : ` to ${maximum}`}`;
 };

@@ -32,6 +32,7 @@ import { type CallContext, SocketCall } from './socket-call.ts';
 /** A running call takes far more memory than its text, so a shorter one is charged as this. */
 const callBytesMin = 2 * requestOverheadBytes;
 
+const badHead = 'The first line must be JSON of at most 1 KiB, with a whole number from 1 as id';
 const loginEnded = 'The credential has expired or was revoked';
 
 export class CallSocket {
@@ -65,8 +66,7 @@ export class CallSocket {
   /** @param charge undefined if there is no memory for a call */
   async #receive(text: Buffer, charge: Charge | undefined): Promise<void> {
     const message = clientMessageFrom(text);
-    if (message === undefined)
-      return this.#socket.close(closeCodes.invalidData, 'The first line must be JSON with an id');
+    if (message === undefined) return this.#socket.close(closeCodes.invalidData, badHead);
     const { id, abandon } = message.head;
     if (abandon === true) return this.#abandon(id);
     if (id <= this.#lastId)

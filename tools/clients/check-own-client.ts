@@ -34,7 +34,7 @@ const testOfGuide = (): string => {
       nock('https://example.com').get('/').reply(200, 'mocked');
       ${application.replace(imports, '')}
       expect(await (await fetch('https://example.com')).text()).toBe('mocked');
-      expect((await db.execute('SELECT text FROM note')).rows[0].text).toBe('hello');
+      expect((await client.execute('SELECT text FROM note')).rows[0].text).toBe('hello');
     }, 60_000);`;
 };
 
@@ -42,7 +42,7 @@ const checks: Readonly<Record<string, () => unknown>> = {
   node: () => checkRuntime(cluster, project, [program], 'app.mjs'),
   bun: () => checkRuntime(cluster, project, [program], 'app.mjs'),
   deno: () => checkRuntime(cluster, project, [program, 'run', '--allow-all'], 'app.mjs'),
-  nock: () => checkRuntime(cluster, project, [process.execPath], 'app.cjs'),
+  nock: () => checkRuntime(cluster, project, [process.execPath], 'app.cjs', false),
   jest: () => {
     // Jest runs CommonJS, and leaves installed packages as they are.
     const source = testOfGuide().replace(/import (.+) from (.+);/g, 'const $1 = require($2);');
@@ -54,7 +54,8 @@ const checks: Readonly<Record<string, () => unknown>> = {
     run(process.execPath, program, 'run', '--globals');
   },
   esbuild: () => {
-    writeFileSync(join(project, 'app.mjs'), application);
+    // The command is for an ORM, which imports that package.
+    writeFileSync(join(project, 'app.mjs'), `import '@libsql/client/web';\n${application}`);
     run('sh', '-c', exampleWith('esbuild', 'sh'));
     rmSync(join(project, 'node_modules'), { recursive: true });
     assert.match(run(process.execPath, 'bundle.mjs'), /text: 'hello'/);

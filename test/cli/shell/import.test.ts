@@ -36,7 +36,7 @@ const setUp = async (context: TestContext, user = 'admin') => {
   const shell = async (script: string | Buffer, name = 'f.csv', content: string | Buffer = '') => {
     const path = join(directory, name);
     writeFileSync(path, content);
-    const stream = user === 'admin' ? await StreamConnection.open(client, true) : undefined;
+    const stream = user === 'admin' ? new StreamConnection(client, true) : undefined;
     const session = new ShellSession({
       runDotCommand,
       client,
@@ -206,7 +206,7 @@ test('a script in another encoding, or whose comment would hide lines, does not 
 
 test('a random table, saved in any way, is imported unchanged or refused', async (t) => {
   const { load } = await setUp(t);
-  const unit = fc.constantFrom(...'ab1 ,;|\t"\n.é€😀', '\r\n');
+  const unit = fc.constantFrom(...'ab1 ,;|\t"\n.é€'.split(''), '😀', '\r\n');
   const tables = fc.integer({ min: 1, max: 4 }).chain((length) => {
     const row = fc.array(fc.string({ unit, maxLength: 5 }), {
       minLength: length,

@@ -203,8 +203,9 @@ def check_dlt(url):
     import dlt
 
     os.environ["RUNTIME__DLTHUB_TELEMETRY"] = "false"
-    # It needs a host and a database before the query.
-    destination = dlt.destinations.sqlalchemy(re.sub(r"\?host=([^&]+)&", r"\1/main?", url))
+    # It needs a host and a database before the query, and cannot repeat an option.
+    own_url = re.sub(r"\?host=([^&]+)&", r"\1/main?", url).replace("&host=", ",")
+    destination = dlt.destinations.sqlalchemy(own_url)
     pipeline = dlt.pipeline("check", "pipelines", destination=destination, dataset_name="main")
     for rows in [{"n": 1}, {"n": 2}], [{"n": 3, "added": "a column"}]:
         pipeline.run(rows, table_name="item", write_disposition="append")

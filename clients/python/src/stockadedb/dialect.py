@@ -134,7 +134,8 @@ class StockadeDialect(SQLiteDialect_pysqlite):
             raise exc.ArgumentError(
                 f"The URL must be like stockade://:TOKEN@HOST:PORT, with only {', '.join(_OPTIONS)}"
             )
-        hosts = list(query.get("host", ()))
+        # Commas are for programs that cannot repeat an option, such as dlt.
+        hosts = [host for value in query.get("host", ()) for host in value.split(",")]
         if url.host:
             host = f"[{url.host}]" if ":" in url.host else url.host
             hosts.insert(0, f"{host}:{url.port}" if url.port else host)

@@ -9,9 +9,6 @@ export const previousRelease = 'c62c1b8255f9a1457974c240c6607966c1befc38';
 /** The commit of 1.7.0, the last release whose new clusters had foreign keys off. */
 export const releaseWithKeysOff = 'c62c1b8255f9a1457974c240c6607966c1befc38';
 
-/** The commit of 1.6.0, the last release without bulk steps, deadlines and erased results. */
-export const releaseWithoutBulkSteps = '5d3ff61bad488deb170cd85aa2d117a48d37065c';
-
 /** The commit of 1.5.0, the last release in which a DROP TABLE could delete child rows. */
 export const releaseWithCascadingDrop = 'db35597674a6ed733cbeb8c9b4308b6d9c84325f';
 

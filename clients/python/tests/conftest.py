@@ -58,7 +58,9 @@ def relay():
 def url(login):
     """The same login for SQLAlchemy. The first host is down."""
     host = urlsplit(login["urls"]).netloc
-    return f"sqlite+stockade://:{login['token']}@127.0.0.1:1?host=127.0.0.1:2,{host}&ca={login['ca']}"
+    return (
+        f"sqlite+stockade://:{login['token']}@127.0.0.1:1?host=127.0.0.1:2,{host}&ca={login['ca']}"
+    )
 
 
 @pytest.fixture

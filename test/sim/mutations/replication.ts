@@ -100,8 +100,8 @@ export const replicationMutations: readonly Mutation[] = [
   {
     name: 'the commit index in heartbeats is not capped at the match index',
     file: 'raft/replication.ts',
-    find: 'commitIndex: minIndex(match, state.commitIndex),',
-    replace: 'commitIndex: match < 0 ? match : state.commitIndex,',
+    find: 'const commitIndex = minIndex(progress.match, state.commitIndex);',
+    replace: 'const commitIndex = state.commitIndex;',
   },
   {
     name: 'a leader lowers what a follower acknowledged',

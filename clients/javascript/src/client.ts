@@ -30,6 +30,18 @@ export interface ClientOptions extends ConnectionOptions {
   readonly intMode?: IntMode | undefined;
 }
 
+const optionNames: readonly string[] = [
+  'urls',
+  'token',
+  'ca',
+  'cert',
+  'key',
+  'timeoutMs',
+  'concurrency',
+  'onEvent',
+  'intMode',
+] satisfies (keyof ClientOptions)[];
+
 /**
  * Returns a client with the interface of `@libsql/client`, which Drizzle, Kysely and Prisma accept.
  * Nothing is sent before the first call, and an idle client does not keep Node.js running.
@@ -59,6 +71,10 @@ class ClusterClient implements Client {
   #dispatcher: Dispatcher;
 
   constructor(options: ClientOptions) {
+    // A misspelt option would silently leave its default. libSQL's has `url` and `authToken`.
+    const unknown = Object.keys(options).find((name) => !optionNames.includes(name));
+    if (unknown !== undefined)
+      throw invalidOption(`"${unknown}" is no option; there are ${optionNames.join(', ')}`);
     const { intMode = 'number' } = options;
     if (!['number', 'bigint', 'string'].includes(intMode))
       throw invalidOption('"intMode" must be "number", "bigint" or "string"');

@@ -104,6 +104,8 @@ export const executeRequest = ({ sql, args }: Statement): string =>
 export const scriptRequest = (script: string): string =>
   `{"type":"sequence","sql":${JSON.stringify(sqlFrom(script))}}`;
 
+const inTransaction = '{"type":"not","cond":{"type":"is_autocommit"}}';
+
 /** Each step runs only if the one before has succeeded. The server knows this form as a whole. */
 export const batchRequests = (
   statements: readonly Statement[],
@@ -118,10 +120,15 @@ export const batchRequests = (
   if (disablesForeignKeys) add('"sql":"PRAGMA foreign_keys=off"');
   if (begin !== undefined) add(`"sql":"${begin}"`);
   const firstStep = steps.length;
+  let mayHaveEnded = false;
+  // After a ROLLBACK among the statements, the next one would commit by itself.
+  const goesOn = (): string =>
+    mayHaveEnded ? `{"type":"and","conds":[${success()},${inTransaction}]}` : success();
   for (const { sql, args } of statements) {
     const id = ids.get(sql);
     const source = id === undefined ? `"sql":${JSON.stringify(sql)}` : `"sql_id":${id}`;
-    add(source + args, steps.length === 0 ? undefined : success());
+    add(source + args, steps.length === 0 ? undefined : goesOn());
+    mayHaveEnded = /\bROLLBACK\b/i.test(sql);
   }
   if (commits) {
     add('"sql":"COMMIT"', success());

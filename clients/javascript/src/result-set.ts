@@ -11,6 +11,11 @@ const incomplete: SqlError = {
   message: 'The response lacks a result, so it is not known what was applied',
 };
 
+const rolledBackInBatch: SqlError = {
+  code: 'TRANSACTION_CLOSED',
+  message: 'A ROLLBACK in the batch has ended its transaction',
+};
+
 /** The response to one request of a pipeline. @throws LibsqlError */
 export const responseIn = (outcome: Outcome, position = 0): StreamResponse => {
   if (!('results' in outcome)) throw new LibsqlError(outcome);
@@ -44,6 +49,9 @@ export const resultsIn = (
     const isNamed = namesStatement && index >= 0 && index < count;
     throw isNamed ? new LibsqlBatchError(error, index) : new LibsqlError(error);
   }
+  // Without an error, only the end of the transaction makes the server skip a statement.
+  const skipped = results.indexOf(null, firstStep) - firstStep;
+  if (skipped >= 0 && skipped < count) throw new LibsqlBatchError(rolledBackInBatch, skipped);
   return Array.from({ length: count }, (_, at) => resultSetFrom(results[firstStep + at], intMode));
 };
 

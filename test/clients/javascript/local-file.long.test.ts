@@ -242,6 +242,15 @@ test('what differs from a local file', async () => {
   assert.deepEqual((await db.execute('SELECT id FROM differing')).rows, [{ id: 7 }]);
 });
 
+test('nothing runs after a ROLLBACK in a batch', async () => {
+  const db = createClient(optionsOf(cluster));
+  await db.execute('CREATE TABLE undone (a)');
+  const batch = ['INSERT INTO undone VALUES (1)', '/**/ rollback', 'INSERT INTO undone VALUES (2)'];
+  for (const target of [db, await db.transaction()])
+    await assert.rejects(target.batch(batch), { code: 'TRANSACTION_CLOSED' });
+  assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM undone'), [[0]]);
+});
+
 test('calls on a transaction run in order without being awaited, with the arguments that they had', async () => {
   const db = createClient(optionsOf(cluster));
   await db.execute('CREATE TABLE ordered (data)');
@@ -271,6 +280,10 @@ test('an invalid argument is refused before anything is sent', async () => {
     () => db.transaction('immediate' as never),
   ])
     await assert.rejects(call, { code: 'ARGS_INVALID' });
+  assert.throws(() => createClient({ urls: 'https://db', authToken: 'a' } as never), {
+    code: 'OPTION_INVALID',
+    message: /"authToken" is no option/,
+  });
   assert.throws(() => createClient({ urls: 'https://db', intMode: 'int' as never }), {
     code: 'OPTION_INVALID',
   });

@@ -64,7 +64,8 @@ const requestList = Type.Object({
       state: Type.String(),
     }),
   ),
-  unanswered: Type.Array(Type.String()),
+  // It is absent if all members have answered.
+  unanswered: Type.Array(Type.String(), { default: [] }),
 });
 
 type RequestList = Type.Static<typeof requestList>;

@@ -304,7 +304,7 @@ export class StatementRunner {
     if (outcome.hasDroppedRows !== true && bytesMax - this.#bytesLeft <= deliverableBytes) return;
     throw new CodedError(
       'result_too_large',
-      `${resultTooLargePrefix}a request that writes can return at most ${rowsMax} rows and ${deliverableBytes} bytes, so it was rolled back; return less, or change fewer rows at a time`,
+      `${resultTooLargePrefix}a request that writes can return at most ${rowsMax} rows (db.maxRows) and ${deliverableBytes} bytes, so it was rolled back; return less, or change fewer rows at a time`,
     );
   }
 

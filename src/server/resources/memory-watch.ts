@@ -162,13 +162,17 @@ export class MemoryWatch {
 
   /** The work that holds the most, unless ending it would free too little. */
   #findVictim(processes: readonly ProcessMemory[], writeBytes: number): Victim | undefined {
-    const { budgetBytes, servesRequests } = this.#options;
+    const { budgetBytes, servesRequests, writerPid } = this.#options;
     const candidates = processes
       .filter(servesRequests)
       .sort((left, right) => right.anonymousBytes - left.anonymousBytes);
     const [largest] = candidates;
-    if (writeBytes >= Math.max(largeBytes, largest?.anonymousBytes ?? 0))
-      return { pid: undefined, bytes: writeBytes, grownBytes: writeBytes };
+    if (writeBytes >= Math.max(largeBytes, largest?.anonymousBytes ?? 0)) {
+      // `writeBytes` lacks what the write took before its first check, which can come late.
+      const writer = processes.find(({ pid }) => pid === writerPid());
+      const beyondGarbage = (writer ? this.#grownBytesOf(writer) : 0) - cause.bytesMin;
+      return { pid: undefined, bytes: writeBytes, grownBytes: Math.max(writeBytes, beyondGarbage) };
+    }
     if (largest === undefined) return undefined;
     const { pid, anonymousBytes: bytes } = largest;
     const endsSmallWork = this.#usedBytes > budgetBytes && candidates.length > smallReadersMin;

@@ -78,21 +78,6 @@ test('MEM-01 a write cannot exceed the memory budget', async () => {
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM letter'), [[1001]]);
 });
 
-test('ordinary reads are not blamed for the garbage of earlier work', async () => {
-  await cluster.execute(0, [
-    `CREATE TABLE picture AS SELECT randomblob(${5 * 2 ** 20}) AS content`,
-    `INSERT INTO t ${series(30_000)} SELECT hex(randomblob(100)) FROM c`,
-  ]);
-  const read = () => post(bystander, '/db/query', 'SELECT content FROM picture');
-  for (let round = 0; round < 3; round++) {
-    const starts = (await Promise.all(Array.from({ length: 8 }, read))).map((text) =>
-      text.slice(0, 300),
-    );
-    assert.match(starts.join(), /"values"/);
-    assert.doesNotMatch(starts.join(), /statement_too_expensive/);
-  }
-});
-
 test('MEM-02 temporary files that are each within their limit are charged to their user', async () => {
   const names = Array.from({ length: 7 }, (_, at) => `t${at}`);
   const tables = names.map((name) => `${name} AS MATERIALIZED (SELECT zeroblob(1e5) AS b FROM c)`);
@@ -113,4 +98,19 @@ test('MEM-03 a reader frees the programs of earlier reads', async (t) => {
   }
   t.diagnostic(`PSS: from ${Math.round(startMib)} to ${Math.round(lowestMib)} MiB`);
   assert.ok(lowestMib < startMib + 130);
+});
+
+test('ordinary reads are not blamed for the garbage of earlier work', async () => {
+  await cluster.execute(0, [
+    `CREATE TABLE picture AS SELECT randomblob(${5 * 2 ** 20}) AS content`,
+    `CREATE TABLE filler AS ${series(30_000)} SELECT hex(randomblob(100)) FROM c`,
+  ]);
+  const read = () => post(bystander, '/db/query', 'SELECT content FROM picture');
+  for (let round = 0; round < 3; round++) {
+    const starts = (await Promise.all(Array.from({ length: 8 }, read))).map((text) =>
+      text.slice(0, 300),
+    );
+    assert.match(starts.join(), /"values"/);
+    assert.doesNotMatch(starts.join(), /statement_too_expensive/);
+  }
 });

@@ -60,7 +60,7 @@ test('INSERT ... SELECT handles more data than db.writeMemoryBytes', async () =>
 test('db.maxRows applies to RETURNING', async () => {
   const body = '["CREATE TABLE r(a)", "INSERT INTO r VALUES (1), (2), (3) RETURNING a"]';
   const { text } = await retryUntilReady(() => cluster.request(0, '/db/execute', { body }));
-  assert.match(text, /more than 2 rows.*db\.maxRows/);
+  assert.match(text, /at most 2 rows \(db\.maxRows\).*rolled back/);
 });
 
 test('http.limits.bodyBytes raises the number of statements', async () => {

@@ -130,7 +130,7 @@ test('a TEMP table lasts for its request', async () => {
     'CREATE TABLE stock(id INTEGER PRIMARY KEY, n); INSERT INTO stock VALUES(1, 0), (2, 4)',
   ]);
   const pick = 'CREATE TEMPORARY TABLE picked AS SELECT id FROM stock WHERE n = 0';
-  await execute([pick]);
+  await execute([pick, 'SELECT count(*) FROM picked']);
   await execute(
     [pick, 'DELETE FROM stock WHERE id IN (SELECT id FROM picked)', 'DROP TABLE picked'],
     '?transaction',

@@ -153,8 +153,8 @@ test('a COMMIT that reaches the next leader is shown as failed, and its writes a
 test('without the directory of its store, Backups does not say that there is no backup yet', async (t) => {
   const directory = temporaryDirectory(t);
   const [store, storeFile] = [join(directory, 'store'), join(directory, 'store.json')];
-  mkdirSync(store);
-  writeFileSync(storeFile, JSON.stringify({ type: 'directory', path: store }));
+  mkdirSync(store, { mode: 0o700 });
+  writeFileSync(storeFile, JSON.stringify({ type: 'directory', path: store }), { mode: 0o600 });
   const settings = `backup: { auto: { store: '${storeFile}', interval: 1h, drillInterval: 'off' } }\n`;
   const single = await Cluster.startWith(settings, [], 1);
   t.after(() => single.remove());

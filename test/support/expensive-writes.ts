@@ -102,6 +102,7 @@ export const expensiveWrites: readonly ExpensiveWrite[] = [
     setup: [],
     statements: [
       `CREATE TEMP TABLE hoard AS SELECT zeroblob(1000000) AS b FROM (${seriesSql(-1)})`,
+      'INSERT INTO sink SELECT count(*) FROM hoard',
     ],
   },
 ];

@@ -35,7 +35,8 @@ test('the results are the same with a leader that ignores the statement, as 1.2 
     follower.backend.forward = via;
     calls.forward = 0;
     const counters = execute(`SELECT (${ids}), last_insert_rowid(), changes(), total_changes()`);
-    const requests = [execute('REPLACE INTO t VALUES (1)'), request, counters, { type: 'close' }];
+    const replace = execute('REPLACE INTO t(rowid, id) VALUES (1, 1)');
+    const requests = [replace, request, counters, { type: 'close' }];
     return { results: await new HranaClient([follower]).send(...requests), count: calls.forward };
   };
   for (const [request, code, savedCalls] of [

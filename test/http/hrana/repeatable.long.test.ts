@@ -79,7 +79,7 @@ test('every kind of write is applied once, and a repeat at another node gets its
     [1, batch(['SAVEPOINT s', insert, 'RELEASE s'])],
     [0, batch(['SAVEPOINT s', 'SELECT 1'])],
     [0, batch(['SAVEPOINT s', 'SELECT 1'], 'BEGIN TRANSACTION READONLY')],
-    [1, sequence(`BEGIN; ${insert}; PRAGMA foreign_keys=OFF; COMMIT`)],
+    [1, sequence(`BEGIN; ${insert}; PRAGMA foreign_keys=OFF; SELECT 1; COMMIT`)],
     [2, sequence(`BEGIN; ${insert}; END; PRAGMA foreign_keys=OFF; BEGIN; ${insert}; END`)],
     [1, sequence(`BEGIN; COMMIT; PRAGMA foreign_keys=OFF; ${insert}`)],
     [0, sequence('BEGIN; SELECT 1; COMMIT')],

@@ -1,6 +1,7 @@
 // What the manual promises about a cluster, checked against the true condition of its machines.
 // ../checks.ts adds the safety of Raft, by which no acknowledged write is lost.
 
+import { isDeepStrictEqual } from 'node:util';
 import type { CommittedConfiguration } from '#config/data-directory/configuration-file.ts';
 import { configurationCodec } from '#protocol/configuration-codec.ts';
 import type { Membership } from '#raft/membership.ts';
@@ -151,7 +152,9 @@ export class Invariants {
   }
 
   /** Whether a leader has had the time to learn the condition of the others. */
-  #isInformed({ process }: ClusterNode): boolean {
+  #isInformed({ process, raft }: ClusterNode): boolean {
+    // A new configuration takes effect before its commit sets `disturbedMs`.
+    if (!isDeepStrictEqual(raft.membership, this.#worldOf().committed?.membership)) return false;
     const sinceMs = Math.max(this.disturbedMs, this.#electedMs, process.pausedUntilMs);
     return this.#nowMs - sinceMs >= noticeMsMax;
   }

@@ -51,6 +51,7 @@ test('a store that init was given gets backups, which only --rebuild continues',
   const backups = ['--backups', at('store')];
   assert.match((await init('first', ...backups)).stderr, /must be storage that all voters share/);
   const first = await run('first');
+  await first.waitForOutput(/"msg":"backup stored and verified"/);
   await sql('first', "CREATE TABLE t AS SELECT 'red' || ' kite' AS a");
   await eventually('the write is in the store', async () =>
     /CREATE TABLE t/.test((await stockade(['history', '--data', at('first')])).stdout),

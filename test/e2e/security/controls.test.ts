@@ -351,6 +351,13 @@ const entrancesExcept = (except?: string): readonly Entrance[] =>
     .filter(({ name }) => except === undefined || !name.startsWith(except))
     .flatMap((way) => [0, 1].map((at) => ({ way, at })));
 
+/** With `execute` alone, a statement cannot read a column. */
+const withQuery = (entrances: readonly Entrance[]): readonly Entrance[] =>
+  entrances.map(({ way, at }) => ({
+    way: { ...way, perms: [...new Set([...way.perms, 'query'])] },
+    at,
+  }));
+
 const attemptsMax = 6;
 
 /** `attempt` returns the entrances for which it was conclusive. The others are tried again. */
@@ -554,7 +561,7 @@ test('every way in works for a user with only the permissions that it needs', as
 });
 
 test('AUD-12 reads are audited on every way in', async () => {
-  const cells = await createCells(entrancesExcept(), { audit_reads: true });
+  const cells = await createCells(withQuery(entrancesExcept()), { audit_reads: true });
   const paths = cluster.file.nodes.map(({ data }) => join(data, 'audit', 'audit.log.reads'));
   for (const cell of cells) {
     await run(cell, ["SELECT v FROM t WHERE v = 'private'"]);
@@ -658,7 +665,7 @@ test('AZ-21 a granted view can be read through every way in, and its table throu
     'CREATE VIEW staff AS SELECT name FROM person',
   ]);
   const tables = { read: ['t'], write: ['t'], views: ['staff'] };
-  for (const cell of await createCells(entrancesExcept('load'), { tables })) {
+  for (const cell of await createCells(withQuery(entrancesExcept('load')), { tables })) {
     const read = (query: string) => run(cell, [statementOf(cell.way, `(${query})`)]);
     assert.doesNotMatch(await read('SELECT name FROM staff'), failed, cell.way.name);
     const disguised = 'WITH staff AS (SELECT salary FROM person) SELECT * FROM staff';

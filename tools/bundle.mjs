@@ -117,7 +117,7 @@ const bundleScripts = async (target) => {
     bundle: true,
     external,
     platform: 'node',
-    target: 'node24',
+    target: 'node26',
     format: 'cjs',
     // Packages that load on demand use require(), like all others.
     supported: { 'dynamic-import': false },
@@ -206,7 +206,6 @@ const removeUnusedBuilds = () => {
 /**
  * Keeps the directory for a build of the current sources until the process `pid` exits. A build is
  * never changed: a node starts processes all its life, and they must all run the same code.
- * Launchers call this on Node.js 20.
  *
  * @param {number} pid
  */

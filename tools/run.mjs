@@ -1,5 +1,5 @@
 // Installs the locked dependencies if necessary, then runs a program with the pinned Node.js. This
-// makes `npm start` and `npm test` work on a fresh clone. The file itself must run on Node.js 20.
+// makes `npm start` and `npm test` work on a fresh clone.
 //
 //   node tools/run.mjs FILE [ARGUMENT ...]        run a source file of the project
 //   node tools/run.mjs --bin NAME [ARGUMENT ...]  run a command of an installed package

@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-24.04
     # The tests need Debian's packages, and root for their namespaces and small file systems.
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --privileged --init
     timeout-minutes: 120
     steps:
@@ -26,4 +26,8 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      # Debian's own Python is too old for the client.
+      - run: |
+          micromamba create -y -q -p /opt/python -c conda-forge "python=$(cat .python-version)" pip
+          echo /opt/python/bin >> "$GITHUB_PATH"
       - run: .ci/run

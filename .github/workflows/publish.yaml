@@ -22,8 +22,9 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
           package-manager-cache: false
+      - uses: actions/setup-python@v6
       - name: Check that the tag names this version
         id: version
         run: |
@@ -94,7 +95,7 @@ jobs:
           name: dist
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
           # `npm stage` needs npm 11.15.
           check-latest: true
       # npm ends direct publishing with tokens in 2027. A maintainer approves the staged version.

@@ -28,7 +28,7 @@ async function* readChunks(
   bytes: number | undefined,
 ): AsyncIterableIterator<Buffer> {
   try {
-    for (let sentBytes = 0; ; ) {
+    for (let sentBytes = 0; ;) {
       const chunk = await job.calls.nextChunk();
       sentBytes += chunk?.length ?? 0;
       const isWrongSize =

@@ -9,7 +9,7 @@ import { version } from '#base/version.ts';
 // Only a node's setting turns it off again.
 useConfinement(true);
 
-const oldestNodeMajor = 24;
+const oldestNodeMajor = 26;
 if (Number.parseInt(process.versions.node, 10) < oldestNodeMajor) {
   process.stderr.write(
     `stockade: this is Node.js ${process.versions.node}, ${oldestNodeMajor} or newer is needed\n`,

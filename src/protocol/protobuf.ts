@@ -202,7 +202,7 @@ function* piecesOf(rules: MessageRules, bytes: Buffer): Generator<Buffer> {
     const { wireType = WireType.delimited } = rules.fields[tag >>> 3] ?? {};
     const isPacked = wireType !== WireType.delimited && (tag & 7) === WireType.delimited;
     yield bytes.subarray(pieceStart, isPacked ? fieldStart : reader.pos);
-    for (let start = valueStart; isPacked && start < reader.pos; ) {
+    for (let start = valueStart; isPacked && start < reader.pos;) {
       let end = Math.min(start + protoPieceBytes, reader.pos);
       while (wireType === WireType.varint && end < reader.pos && (bytes[end - 1] ?? 0) >= 0x80)
         end++;

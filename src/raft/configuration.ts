@@ -13,11 +13,7 @@ import type { NodeId } from './types.ts';
 
 /** Why a change is refused. */
 export type ConfigurationFault =
-  | 'already-joint'
-  | 'not-joint'
-  | 'no-voters-before'
-  | 'no-voters-left'
-  | 'needs-joint';
+  'already-joint' | 'not-joint' | 'no-voters-before' | 'no-voters-left' | 'needs-joint';
 
 /** The result of a change. */
 export type ChangeResult =

@@ -146,7 +146,7 @@ export class ChangeStreams {
       : `${formatId(after, history)}\n`;
     yield Buffer.from(`: changes after entry ${after}\n${opening}`);
     try {
-      for (let sentMs = this.#nowMs(); isOpen(); ) {
+      for (let sentMs = this.#nowMs(); isOpen();) {
         const { appliedIndex } = this.#backend.view;
         const batch = await this.#poll(request, after);
         // A running node learns of a recovery through a new term.

@@ -233,7 +233,7 @@ export class DataService {
 
   async #retry(running: RunningRequest, firstError: unknown): Promise<DataReply> {
     const retries: Retries = { schemaChanges: 0, leaderLostMs: undefined, retriedMs: 0 };
-    for (let error = firstError; ; ) {
+    for (let error = firstError; ;) {
       if (!(await this.#waitToRetry(running, error, retries))) throw error;
       try {
         return await this.#attempt(running);

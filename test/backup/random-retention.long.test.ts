@@ -163,7 +163,7 @@ const step = fc.record({
 
 test('every moment that could be restored, and that the policy covers, still can be', async () => {
   const steps = fc.array(step, { minLength: 1, maxLength: 14, size: 'max' });
-  const property = fc.asyncProperty(steps, (list) =>
+  const property = fc.property(steps, (list) =>
     withHistory(async (history) => {
       await history.write();
       await history.run();

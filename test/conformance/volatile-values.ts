@@ -73,7 +73,7 @@ const scalarsOf = (text: string): readonly ScalarLocation[] => {
   const scalars: ScalarLocation[] = [];
   const path: (string | number)[] = [];
   let key: string | undefined;
-  for (let at = 0; at < text.length; ) {
+  for (let at = 0; at < text.length;) {
     const character = text.charAt(at);
     if (character === '{') path.push('');
     else if (character === '[') path.push(0);

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { addressFrom, linkTo } from '#console/pages/tables/address.ts';
 import { childrenOf, parentsOf } from '#console/pages/tables/relations.ts';
 import { readDeleteEffects } from '#console/sql/delete-effects.ts';
@@ -51,9 +51,9 @@ const anyValue: fc.Arbitrary<Value> = fc.oneof(
   fc.uint8Array(),
 );
 
-test('every value survives a form and a statement', () => {
+test('every value survives a form and a statement', async () => {
   const { all } = open();
-  fc.assert(
+  await fc.assert(
     fc.property(anyValue, (value) => {
       const entered = valueFrom(storageClassOf(value), textOf(value));
       assert.deepEqual(all(`SELECT ${literalOf(entered)}`), [[value]]);
@@ -230,7 +230,7 @@ test('a key with a NULL, or without its parent table, leads nowhere', async () =
 
 test('every key survives an address', async () => {
   const table = await readTable(open('CREATE TABLE t("a.b=&")').query, 't');
-  fc.assert(
+  await fc.assert(
     fc.property(
       anyValue.filter((value) => value !== null),
       (value) => {
@@ -322,7 +322,7 @@ test('a row of any values is found as it was read, also in a table of 1,500 colu
     const columns = Array.from({ length: width }, (_, at) => `c${at} ${types[at % types.length]}`);
     const { all, query, changes } = open(`CREATE TABLE t(${columns.join()})`);
     const table = await readTable(query, 't');
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(anyValue, { minLength: width, maxLength: width }), (values) => {
         changes(`INSERT INTO t VALUES (${values.map(literalOf).join()})`);
         assert.equal(changes(deleteSql(table, all(selectSql(table, [], undefined)))), 1);
@@ -332,8 +332,8 @@ test('a row of any values is found as it was read, also in a table of 1,500 colu
   }
 });
 
-test('typing a character anywhere in a text changes none of its line ends', () => {
-  fc.assert(
+test('typing a character anywhere in a text changes none of its line ends', async () => {
+  await fc.assert(
     fc.property(fc.string({ unit: fc.constantFrom('a', '\r', '\n') }), fc.nat(), (text, place) => {
       const shown = withLineFeeds(text);
       const at = place % (shown.length + 1);

@@ -1,7 +1,7 @@
 // Single requests that could block the API server or its queue, or leak information.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { CodedError } from '#base/errors.ts';
 import { prettyJson } from '#http/go-json.ts';
 import { firstPlaceholder, withPlaceholders } from '#http/json-scan.ts';
@@ -11,7 +11,7 @@ import { testCaller } from '#test/service/support.ts';
 import { openTestApiServer } from './test-api-server.ts';
 
 test('pretty output matches JSON.stringify, and a large result stays compact', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.jsonValue(),
       (value) => prettyJson(JSON.stringify(value)) === JSON.stringify(value, undefined, 4),
@@ -24,7 +24,7 @@ test('pretty output matches JSON.stringify, and a large result stays compact', a
   assert.match(response.text.slice(0, 30), /^\{"results":\[\{"columns"/);
 });
 
-test('number placeholders preserve the validity and meaning of JSON', () => {
+test('number placeholders preserve the validity and meaning of JSON', async () => {
   const parse = (text: string, numbers?: readonly string[]): unknown => {
     try {
       return JSON.parse(text, (_key, value: unknown) =>
@@ -43,7 +43,7 @@ test('number placeholders preserve the validity and meaning of JSON', () => {
     fc.json(),
     fc.array(part, { maxLength: 6 }).map((parts) => `[${parts.join('')}]`),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(texts, (source) => {
       const numbers: string[] = [];
       const text = withPlaceholders(source, numbers);

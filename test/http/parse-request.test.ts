@@ -83,7 +83,7 @@ test('BIG-04 an integer literal within 64 bits is an INTEGER, and any other numb
   for (const [json, value] of cases) assert.equal(boundValue(json), value, json);
 });
 
-test('a number parses the same whether or not another needs a placeholder', () => {
+test('a number parses the same whether or not another needs a placeholder', async () => {
   const scalar = fc.oneof(
     fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }).map((value) => [String(value), value]),
     fc
@@ -93,7 +93,7 @@ test('a number parses the same whether or not another needs a placeholder', () =
     fc.integer().map((value) => [`${value}.0`, value]),
     fc.integer().map((value) => [` ${value}`, BigInt(value)]),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(scalar, fc.boolean(), ([json, value], withPlaceholder) => {
       const extra = withPlaceholder ? ',9007199254740993' : '';
       const [first] = firstStatement(`[["?",${String(json)}${extra}]]`).positional;

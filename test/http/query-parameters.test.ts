@@ -43,8 +43,8 @@ test('durations are parsed as in Go', () => {
   for (const [text, ms] of cases) assert.equal(parseGoDurationMs(text), ms, JSON.stringify(text));
 });
 
-test('a formatted duration round-trips to the microsecond', () => {
-  fc.assert(
+test('a formatted duration round-trips to the microsecond', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 0, max: 2 ** 40 }), (microseconds) => {
       const ms = microseconds / 1000;
       const back = parseGoDurationMs(formatGoDuration(ms)) ?? Number.NaN;
@@ -160,8 +160,8 @@ test('pretty puts every element on a line and leaves values alone', () => {
   );
 });
 
-test('pretty changes nothing but white space', () => {
-  fc.assert(
+test('pretty changes nothing but white space', async () => {
+  await fc.assert(
     fc.property(fc.jsonValue(), (value) => {
       const compact = JSON.stringify(value);
       assert.equal(prettyJson(compact), JSON.stringify(value, undefined, 4), compact);

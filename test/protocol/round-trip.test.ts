@@ -81,11 +81,11 @@ const unknownField = Buffer.from('c03e01', 'hex');
 /**
  * Also checks that an unknown field is skipped, and that damage causes no error but `bad_request`.
  */
-const assertRoundTrip = <T>(
+const assertRoundTrip = async <T>(
   value: NoInfer<T>,
   encode: (value: T) => Buffer,
   decode: (bytes: Buffer) => T,
-): void => {
+): Promise<void> => {
   const bytes = encode(value);
   assert.deepEqual(decode(bytes), value);
   assert.deepEqual(decode(Buffer.concat([bytes, unknownField])), value);
@@ -94,7 +94,7 @@ const assertRoundTrip = <T>(
   const offset = fc
     .integer({ min: -300, max: 300 })
     .map((at) => (at + 300 * bytes.length) % bytes.length);
-  fc.assert(
+  await fc.assert(
     fc.property(offset, fc.nat(255), fc.boolean(), (at, byte, truncates) => {
       const damaged = Buffer.from(bytes).fill(byte, at, at + 1);
       try {
@@ -107,8 +107,8 @@ const assertRoundTrip = <T>(
   );
 };
 
-test('FRM-06 FRM-07 a command round-trips with boundary values of every parameter type', () => {
-  assertRoundTrip(command, encodeCommand, decodeCommand);
+test('FRM-06 FRM-07 a command round-trips with boundary values of every parameter type', async () => {
+  await assertRoundTrip(command, encodeCommand, decodeCommand);
 });
 
 test('a command with a key has the same format as one without', () => {
@@ -119,22 +119,26 @@ test('a command with a key has the same format as one without', () => {
   assert.equal(encodeCommand(command).subarray(0, 2).toString('hex'), '0801');
 });
 
-test('a transaction commit, its check and the foreign key setting round-trip', () => {
+test('a transaction commit, its check and the foreign key setting round-trip', async () => {
   const check = { id: `a1-${'0f'.repeat(16)}`, timeMs: 5, seed: Buffer.alloc(16, 1) };
   const steps = Array.from({ length: 600 }, () => Buffer.from('step'));
   for (const interactive of [check, { ...check, steps: [] }, { ...check, steps }]) {
-    assertRoundTrip({ ...command, interactive, foreignKeys: false }, encodeCommand, decodeCommand);
+    await assertRoundTrip(
+      { ...command, interactive, foreignKeys: false },
+      encodeCommand,
+      decodeCommand,
+    );
   }
 });
 
-test('a proposal round-trips with its command unchanged', () => {
+test('a proposal round-trips with its command unchanged', async () => {
   const proposal = {
     timeMs: Number.MAX_SAFE_INTEGER,
     clusterTimeMs: 7,
     seed: Buffer.from('00112233445566778899aabbccddeeff', 'hex'),
     command: encodeCommand(command),
   };
-  assertRoundTrip(proposal, encodeProposal, decodeProposal);
+  await assertRoundTrip(proposal, encodeProposal, decodeProposal);
   const execution = {
     digest: Buffer.alloc(8, 1),
     cpuMs: 3,
@@ -142,12 +146,12 @@ test('a proposal round-trips with its command unchanged', () => {
     failures: [{ statement: 2, code: 'SQLITE_ERROR', message: 'no such table' }],
     stored: { error: '', results: '' },
   };
-  assertRoundTrip({ ...proposal, execution }, encodeProposal, decodeProposal);
+  await assertRoundTrip({ ...proposal, execution }, encodeProposal, decodeProposal);
   const empty = { timeMs: 0, clusterTimeMs: 0, seed: Buffer.alloc(16), command: Buffer.alloc(0) };
   assert.deepEqual(Buffer.from(decodeProposal(encodeProposal(empty)).command), empty.command);
 });
 
-test('a forwarded request round-trips for every kind and level', () => {
+test('a forwarded request round-trips for every kind and level', async () => {
   for (const kind of ['execute', 'query', 'request', 'transaction-run'] as const) {
     for (const level of ['none', 'weak', 'linearizable', 'strong'] as const) {
       const request: ForwardRequest = {
@@ -167,7 +171,7 @@ test('a forwarded request round-trips for every kind and level', () => {
         idempotencyKey: kind === 'query' ? '' : 'k-1',
         transactionId: kind === 'transaction-run' ? `a1-${'0f'.repeat(16)}` : '',
       };
-      assertRoundTrip(
+      await assertRoundTrip(
         request,
         (value: ForwardRequest) => atOnce(encodeForwardRequest(value)),
         (bytes) => atOnce(decodeForwardRequest(bytes)),
@@ -176,7 +180,7 @@ test('a forwarded request round-trips for every kind and level', () => {
   }
 });
 
-test('a forwarded reply round-trips', () => {
+test('a forwarded reply round-trips', async () => {
   const reply = {
     status: 200,
     json: Buffer.from('[]'),
@@ -187,10 +191,10 @@ test('a forwarded reply round-trips', () => {
     warning: 'limit_unordered: w',
     resultId: `n1.2.${'a'.repeat(22)}`,
   };
-  assertRoundTrip(reply, encodeForwardReply, decodeForwardReply);
+  await assertRoundTrip(reply, encodeForwardReply, decodeForwardReply);
 });
 
-test('a joint configuration and its members round-trip', () => {
+test('a joint configuration and its members round-trip', async () => {
   const members = [
     {
       name: 'n1',
@@ -235,8 +239,8 @@ test('a joint configuration and its members round-trip', () => {
     autoLeave: true,
     context: encodeClusterRecord(cluster),
   };
-  assertRoundTrip(record, encodeConfiguration, decodeConfiguration);
-  assertRoundTrip(cluster, encodeClusterRecord, decodeClusterRecord);
+  await assertRoundTrip(record, encodeConfiguration, decodeConfiguration);
+  await assertRoundTrip(cluster, encodeClusterRecord, decodeClusterRecord);
 });
 
 test('a lone surrogate outside statements is replaced, and a number out of range is refused', () => {

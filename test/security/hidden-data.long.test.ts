@@ -31,7 +31,10 @@ const schemaOf = (queries: typeof viewQueries) =>
 
 const files = rowsOfEach.map((rows) => open(viewQueries).exec(rows).serialize());
 const statements = [
-  ...fc.sample(statement, { numRuns: isFullSize ? 100_000 : 3000, unbiased: true }),
+  ...(await fc.sample<string>(statement, {
+    numRuns: isFullSize ? 100_000 : 3000,
+    plugins: [fc.unbiased()],
+  })),
   ...statementsWithWordsOfViews,
 ];
 

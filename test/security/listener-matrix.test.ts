@@ -179,7 +179,7 @@ for (const endpoint of endpoints) {
       const received = await new Promise<Buffer>((resolve) => {
         const chunks: Buffer[] = [];
         const socket = connectPlain(endpoint.port, '127.0.0.1');
-        socket.on('data', (chunk) => chunks.push(chunk));
+        socket.on('data', (chunk: Buffer) => chunks.push(chunk));
         socket.on('error', () => undefined);
         socket.on('close', () => resolve(Buffer.concat(chunks)));
         socket.write(noise);

@@ -24,7 +24,7 @@ const mutantCount = 300;
 const recordClientHello = (): Promise<Buffer> =>
   new Promise((resolve) => {
     const server = createServer((socket) => {
-      socket.once('data', (bytes) => {
+      socket.once('data', (bytes: Buffer) => {
         socket.destroy();
         server.close();
         resolve(bytes);

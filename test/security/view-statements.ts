@@ -1,6 +1,6 @@
 // Two databases that differ only in what their views hide, and random statements that try to tell
 // them apart. No index has a hidden column, so the visible rows come in the same order in both.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 export const barrier = 'LIMIT -1 OFFSET 0';
 

@@ -115,7 +115,7 @@ test('a cached decision equals a fresh one for the text as it was sent', async (
     decision.kind === 'refused'
       ? decision
       : { ...decision, texts: [], analyzedTexts: [], statements: [] };
-  const property = fc.asyncProperty(texts, rules, async (text, tables) => {
+  const property = fc.property(texts, rules, async (text, tables) => {
     // A statement that comes with a value keeps its literals.
     const fresh = await decide(newAuthorizer(), [text, null], tables);
     assert.deepEqual(comparable(await decide(caching, text, tables)), comparable(fresh));
@@ -149,7 +149,7 @@ test('what is run has the rows, column names, error and plan of what was sent', 
     }
   };
   let replaced = 0;
-  const property = fc.asyncProperty(texts, async (text) => {
+  const property = fc.property(texts, async (text) => {
     const decision = await decide(authorizer, text);
     if (decision.kind === 'refused' || decision.rewritten || decision.texts[0] === text) return;
     replaced += 1;

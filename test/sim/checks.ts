@@ -136,7 +136,7 @@ export const createChecks = (
       raft.softState.role === 'leader' || (before.isLeader && raft.softState.term === before.term),
       () => `${node.id} commits ${raft.commitIndex} before any leader does`,
     );
-    for (let index = indexAfter(raft.commitIndex, 0); index > commitIndex; ) {
+    for (let index = indexAfter(raft.commitIndex, 0); index > commitIndex;) {
       const term = termOn(disk.written, index);
       if (committedTerms[index] === undefined) committedTerms[index] = term;
       committedInTerm[index] ??= raft.softState.term;

@@ -81,7 +81,7 @@ const observe = (world: World, clients: Workload, seconds: number): Observation 
   // An election that is under way at the end gets its time too.
   const isOver = (at: number): boolean =>
     at >= seconds && (ledAt === at || at - ledAt > electionSecondsMax);
-  for (let at = 0; !isOver(at) && queue.runNext(); ) {
+  for (let at = 0; !isOver(at) && queue.runNext();) {
     at = (queue.now - startMs) / secondMs;
     if (leadersOf(world).length > 0) ledAt = at;
     if (checks.leaders.size > last.elections) changesAt.push(at);

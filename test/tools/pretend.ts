@@ -10,6 +10,3 @@ export const pretendVersion = (version: string): string =>
 /** Changes `process.platform`. */
 export const pretendPlatform = (platform: NodeJS.Platform): string =>
   preloading(`Object.defineProperty(process, 'platform', { value: '${platform}' })`);
-
-/** As on Node.js 20, where a launcher stays as the parent of its program. */
-export const withoutExecve = preloading('delete process.execve');

@@ -25,8 +25,7 @@ interface TransactionRow {
 }
 
 export type Row =
-  | TransactionRow
-  | { readonly kind: 'inserts'; readonly name: string; readonly clients: number };
+  TransactionRow | { readonly kind: 'inserts'; readonly name: string; readonly clients: number };
 
 /** The row with which the other transactions are compared. */
 export const baseRow: TransactionRow = {

@@ -41,7 +41,7 @@ const ticksOf = (pid: number): number =>
 export const treeOf = (roots: readonly number[]): readonly number[] => {
   const tree = new Set(roots);
   const rest = new Map(allPids().map((pid) => [pid, parentOf(pid)]));
-  for (let grown = true; grown; ) {
+  for (let grown = true; grown;) {
     grown = false;
     for (const [pid, parent] of rest) {
       if (tree.has(parent) && !tree.has(pid)) {

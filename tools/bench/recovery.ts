@@ -219,7 +219,7 @@ const measureReplacement = async (recovery: Recovery): Promise<RecoveryCost> => 
   await recovery.cluster.node(replaced).kill();
   const missedIndex = await recovery.write('REPLACE INTO mark VALUES (1)');
   const compactedPath = '/status?key=store.raft.last_snapshot_index';
-  for (let compactedIndex = 0; compactedIndex <= missedIndex; ) {
+  for (let compactedIndex = 0; compactedIndex <= missedIndex;) {
     await recovery.mark(others);
     await recovery.untilArchived();
     await recovery.cluster.request(leader, '/snapshot?trailing_logs=1', { method: 'POST' });

@@ -24,7 +24,7 @@ const steps = [
     options: ['--project', join(root, 'src', 'console')],
   },
   {
-    name: 'types of the client, for Node.js 20',
+    name: 'types of the client',
     command: bin('tsc'),
     options: ['--project', join(root, 'clients', 'javascript'), '--noEmit'],
   },
@@ -38,7 +38,7 @@ const steps = [
 
 await installPython().catch((error) => {
   process.stderr.write(
-    `${error.message}\ncheck: installing ruff and mypy failed. It needs Python 3.10 or newer, with venv\n`,
+    `${error.message}\ncheck: installing ruff and mypy failed. It needs Python 3.15, with venv\n`,
   );
   process.exit(1);
 });

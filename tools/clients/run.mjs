@@ -22,7 +22,7 @@ const directory = mkdtempSync(join(tmpdir(), 'stockade-clients-'));
 const selected = process.argv.slice(3);
 const versions = {
   '@mastra/libsql': '1.31.1',
-  alembic: '1.20.1',
+  alembic: '1.21.0',
   'django-libsql-backend': '0.1.3',
   'drizzle-kit': '0.31.11',
   libsql: '0.1.11',
@@ -33,7 +33,7 @@ const versions = {
   gorm: 'v1.31.2',
   gorqlite: 'v0.0.0-20261020015727-7224ce2bd419',
   'rqlite-client': '1.0.0',
-  celery: '5.6.3',
+  celery: '5.7.0',
   dlt: '1.34.0',
   fastapi: '0.170.12',
   'flask-migrate': '4.1.0',
@@ -44,9 +44,7 @@ const versions = {
   prefect: '3.10.0',
   wagtail: '8.1.1',
   // These run stockadedb-client.
-  'node-20': '20.20.2',
-  'node-22': '22.24.0',
-  'node-24': '24.24.0',
+  node: '26.15.1',
   bun: '1.5.0',
   deno: '2.9.6',
   'nock-14': '14.0.17',
@@ -55,6 +53,9 @@ const versions = {
   vitest: '5.1.2',
   esbuild: '0.28.2',
 };
+
+/** dlt and libsql have no release for 3.15. */
+const basePython = 'python3.14';
 
 const flask = [
   'flask==3.1.3',
@@ -211,7 +212,7 @@ const checkWithRqliteHabits = async () => {
 
 const checkPython = async () => {
   const python = join(directory, 'venv/bin/python');
-  spawnSync('python3', ['-m', 'venv', 'venv'], { cwd: directory, stdio: 'inherit' });
+  spawnSync(basePython, ['-m', 'venv', 'venv'], { cwd: directory, stdio: 'inherit' });
   /** @type {Command} */
   const pip = [python, '-m', 'pip', 'install', '-q'];
   /** @type {(name: string) => (url: URL) => Command} */
@@ -257,14 +258,14 @@ const checkPythonApplications = async () => {
   const python = join(directory, 'applications/bin/python');
   const common = [
     join(root, 'clients/python'),
-    'sqlalchemy==2.1.10',
+    'sqlalchemy==2.1.11',
     `alembic==${versions.alembic}`,
   ];
   const hosts = cluster.nodes.map(
     (/** @type {{ url: string }} */ { url }) => `host=${new URL(url).host}`,
   );
   const url = `stockade://:${token}@?${hosts.join('&')}&ca=${cluster.ca}`;
-  spawnSync('python3', ['-m', 'venv', 'applications'], { cwd: directory, stdio: 'inherit' });
+  spawnSync(basePython, ['-m', 'venv', 'applications'], { cwd: directory, stdio: 'inherit' });
   for (const [name, packages] of applications) {
     await checkClient(
       name,
@@ -368,9 +369,7 @@ const checkJavaScript = async () => {
 const checkOwnClient = async () => {
   const tarball = await packClient(mkdtempSync(join(directory, 'package-')), directory);
   const subjects = /** @type {const} */ ([
-    'node-20',
-    'node-22',
-    'node-24',
+    'node',
     'bun',
     'deno',
     'nock-14',
@@ -397,7 +396,7 @@ const checkOwnClient = async () => {
 
 try {
   const checks = {
-    python3: checkPython,
+    [basePython]: checkPython,
     go: checkGo,
     npm: () => checkJavaScript().then(checkOwnClient),
   };

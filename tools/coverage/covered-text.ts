@@ -54,7 +54,7 @@ export class CoveredText {
   /** The uncovered ranges in order, except those that the types make unreachable. */
   uncoveredRanges(): readonly UncoveredRange[] {
     const spans: UncoveredRange[] = [];
-    for (let start = 0; start < this.#text.length; ) {
+    for (let start = 0; start < this.#text.length;) {
       if (this.#wasRun[start] === 1) {
         start += 1;
         continue;

@@ -1,7 +1,7 @@
 // What the attacker does. An action is a small description that fast-check can shrink and
 // print; its megabytes are built only when it is performed.
 import { setTimeout as delay } from 'node:timers/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { unreachable } from '#base/invariant.ts';
 import { bodyBytesMax } from '#base/limits.ts';
 import { type ForwardKind, forwardKinds } from '#protocol/forward.ts';

@@ -1,5 +1,5 @@
 // Searches for sequences of actions that harm a node or its other users, and shrinks what it finds.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { type Action, actions, partsOf } from './actions.ts';
 import { type Observation, Target } from './target.ts';
 
@@ -55,7 +55,7 @@ export const fuzz = async (options: FuzzOptions): Promise<string | undefined> =>
   const isWanted = (action: Action): boolean =>
     partsOf(action).every(({ kind }) => only?.includes(kind) ?? true);
   const sequences = fc.array(actions.filter(isWanted), { minLength: 1, maxLength: 3 });
-  const property = fc.asyncProperty<[readonly Action[]]>(sequences, async (sequence) => {
+  const property = fc.property<[readonly Action[]]>(sequences, async (sequence) => {
     if (isOver()) throw new fc.PreconditionFailure(true);
     const findings = await findingsOf(sequence);
     if (findings.length === 0) return;
@@ -65,15 +65,22 @@ export const fuzz = async (options: FuzzOptions): Promise<string | undefined> =>
     target = await Target.start(nodes, budgetMiB);
     throw new Error(findings.join('; '));
   });
+  let report: string | undefined;
+  const reporter: fc.Plugin<[readonly Action[]]> = () => ({
+    onAllRunsComplete: ({ counterexample, errorInstance }) => {
+      if (counterexample === null) return;
+      report = `${String(errorInstance)}\nSeed ${seed}, shrunk to: ${JSON.stringify(counterexample[0])}`;
+    },
+  });
   try {
-    const { counterexample, errorInstance } = await fc.check(property, {
+    await fc.assert<[readonly Action[]]>(property, {
       seed,
       numRuns: options.runs,
-      unbiased: true,
+      noDefaultPlugins: true,
+      plugins: [fc.unbiased(), reporter],
       examples: examples.map((sequence): [readonly Action[]] => [sequence]),
     });
-    if (counterexample === null) return undefined;
-    return `${String(errorInstance)}\nSeed ${seed}, shrunk to: ${JSON.stringify(counterexample[0])}`;
+    return report;
   } finally {
     await target.stop();
   }

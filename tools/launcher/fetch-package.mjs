@@ -1,5 +1,4 @@
-// Downloads one locked package with npm, which knows the user's registry, proxy and cache. This
-// file must run on Node.js 20.
+// Downloads one locked package with npm, which knows the user's registry, proxy and cache.
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs';

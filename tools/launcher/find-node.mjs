@@ -1,11 +1,10 @@
-// Finds the pinned Node.js. This file must run on Node.js 20, before any package is installed.
+// Finds the pinned Node.js. This file runs before any package is installed.
 import { existsSync, readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
 import { fail, runtimePackage } from './platform.mjs';
 
 /** The project's root directory: the one that holds package.json. */
-export const root = join(dirname(fileURLToPath(import.meta.url)), '../..');
+export const root = join(import.meta.dirname, '../..');
 
 /** Whether this is the repository, as opposed to an installed package. */
 export const isCheckout = existsSync(join(root, 'tools', 'bundle.mjs'));
@@ -16,9 +15,6 @@ export const isCheckout = existsSync(join(root, 'tools', 'bundle.mjs'));
  */
 export const isGitInstall = !isCheckout && !existsSync(join(root, 'src'));
 
-/** The oldest major version of Node.js that can load Stockade's sources. */
-const nodeMajorMin = 24;
-
 /**
  * In the repository, the runtime is an optional dependency. It is also a bundled one, so that an
  * install from git keeps it here, and does not replace the application's `node`.
@@ -27,8 +23,7 @@ const nodeOfCheckout = () => {
   const pinned = join(root, 'node_modules', runtimePackage, 'bin', 'node');
   if (existsSync(pinned)) return pinned;
   // `stockade run` compares its exact version with the pin.
-  if (Number.parseInt(process.versions.node, 10) >= nodeMajorMin) return process.execPath;
-  return fail(`the pinned Node.js is not installed. Run \`npm ci --include=optional\` in ${root}.`);
+  return process.execPath;
 };
 
 /**

@@ -1,5 +1,5 @@
 // The platforms that Stockade runs on. Loading this file on another one ends the process, before
-// anything is installed. It must run on Node.js 20.
+// anything is installed.
 import { existsSync } from 'node:fs';
 
 /** The npm package with the Node.js of each platform. package.json pins their versions. */
@@ -31,6 +31,11 @@ if (process.platform === 'win32') {
   fail('Windows is not supported: use WSL 2 or a Linux container.');
 }
 
+const nodeMajorMin = 26;
+if (Number.parseInt(process.versions.node, 10) < nodeMajorMin) {
+  fail(`this is Node.js ${process.versions.node}, but ${nodeMajorMin} or newer is needed.`);
+}
+
 /** The entry of {@link runtimePackages} for this machine. */
 export const runtimePackage =
   new Map(Object.entries(runtimePackages)).get(platform) ??
@@ -38,6 +43,6 @@ export const runtimePackage =
 
 if (process.platform === 'linux' && !hasGlibc()) {
   fail(
-    'Alpine and other systems without glibc are not supported: use Debian, such as the image node:24-slim.',
+    'Alpine and other systems without glibc are not supported: use Debian, such as the image node:26-slim.',
   );
 }

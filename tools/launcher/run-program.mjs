@@ -1,5 +1,4 @@
-// Runs a program with this process's terminal, signals and exit code. This file must run on
-// Node.js 20.
+// Runs a program with this process's terminal, signals and exit code.
 import { spawn, spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { constants } from 'node:os';
@@ -30,25 +29,6 @@ export const runAsChild = (command, parameters) => {
   child.on('exit', (code, signal) => {
     process.exit(code ?? 128 + (signal === null ? 0 : (constants.signals[signal] ?? 0)));
   });
-  return child;
-};
-
-/**
- * Passes on SIGKILL, which this process cannot catch. As in src/base/ipc/lifecycle.ts, a shell
- * waits for the end of its input.
- *
- * @param {import('node:child_process').ChildProcess} child
- */
-const killIfOrphaned = ({ pid }) => {
-  if (pid === undefined) return;
-  const watcher = spawn('/bin/sh', ['-c', `read _; kill -KILL ${pid}`, 'stockade-parent-watcher'], {
-    stdio: ['pipe', 'ignore', 'ignore'],
-    env: {},
-    // A signal to the process group must not end it.
-    detached: true,
-  });
-  watcher.on('error', (error) => process.stderr.write(`stockade: ${error.message}\n`));
-  process.on('exit', () => watcher.kill('SIGKILL'));
 };
 
 /**
@@ -94,7 +74,5 @@ export const runProgram = async (file, parameters = process.argv.slice(2)) => {
     await entryPointOf(node, file),
     ...parameters,
   ];
-  // Before Node.js 22.15, a process cannot replace itself.
-  if (process.execve === undefined) killIfOrphaned(runAsChild(node, nodeParameters));
-  else process.execve(node, [node, ...nodeParameters], process.env);
+  process.execve?.(node, [node, ...nodeParameters], process.env);
 };

@@ -15,6 +15,7 @@ const packages = [
   'grep',
   'gzip',
   'jq',
+  'libatomic1',
   'libc-bin',
   'libstdc++6',
   // It has NVMe and ext4 built in, and so boots without an initramfs.

@@ -46,7 +46,7 @@ export const packClient = async (directory, output) => {
       bundle: true,
       format,
       platform: 'node',
-      target: 'node20',
+      target: 'node26',
       // Without these, ws would look for native modules.
       define: {
         'process.env.WS_NO_BUFFER_UTIL': 'true',

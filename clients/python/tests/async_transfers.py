@@ -54,7 +54,7 @@ async def work(number, ending):
             return
         try:
             outcome = await asyncio.wait_for(transfer(name), patience)
-        except asyncio.TimeoutError:
+        except TimeoutError:
             outcome = "cancelled"
         os.write(1, f"{number} {name} {outcome}\n".encode())
         if outcome != "retry":

@@ -96,7 +96,7 @@ def test_values_are_converted_as_in_sqlite3(db, login, monkeypatch, detect_types
     ):
         connection.text_factory = text_factory
         with contextlib.closing(connection), warnings.catch_warnings():
-            # Python 3.12 deprecates its converter for dates.
+            # `sqlite3` deprecates its converter for dates.
             warnings.simplefilter("ignore", DeprecationWarning)
             connection.execute("CREATE TABLE u (day date, plain, typed raw(5) NOT NULL)")
             values = [7, 1.5, 1e20, -math.inf, "é", "", b"\0", b""]

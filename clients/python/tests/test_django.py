@@ -8,7 +8,7 @@ import os
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -25,7 +25,7 @@ from django.test.utils import CaptureQueriesContext
 import stockadedb
 from stockadedb.exchange import Node
 
-NOON = datetime(2020, 7, 1, 12, tzinfo=timezone.utc)
+NOON = datetime(2020, 7, 1, 12, tzinfo=UTC)
 
 
 @pytest.fixture

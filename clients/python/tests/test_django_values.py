@@ -4,7 +4,7 @@ import contextlib
 import functools
 import re
 import zoneinfo
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta
 
 import pytest
 from django.db import NotSupportedError, connections, models, transaction
@@ -27,7 +27,7 @@ FIELDS = [*UNITS, "iso_year", "week_day", "iso_week_day"]
 fewer = settings(
     max_examples=settings().max_examples // 10, phases=[Phase.explicit, Phase.generate]
 )
-moments = st.datetimes(datetime(2, 1, 1), datetime(9998, 1, 1), timezones=st.just(timezone.utc))
+moments = st.datetimes(datetime(2, 1, 1), datetime(9998, 1, 1), timezones=st.just(UTC))
 durations = st.timedeltas(timedelta(days=-300), timedelta(days=300))
 integers = st.integers(-(2**63), 2**63 - 1)
 
@@ -56,7 +56,7 @@ def assert_same_values(shop, *expressions):
 @functools.cache
 def transitions(zone, year):
     """Also New Year, where the rules of one year meet those of the next."""
-    found = [start := datetime(year, 1, 1, tzinfo=timezone.utc)]
+    found = [start := datetime(year, 1, 1, tzinfo=UTC)]
     for day in range(365):
         early, step = start + timedelta(day), 86_400
         offset = early.astimezone(zone).utcoffset()
@@ -118,7 +118,7 @@ def test_times_that_are_stored_in_a_zone(shop, stored, years, distance):
 @example(
     [
         (
-            datetime(2020, 12, 31, 23, 59, 59, 999_999, timezone.utc),
+            datetime(2020, 12, 31, 23, 59, 59, 999_999, UTC),
             datetime.max.time(),
             timedelta(0, 0, 1),
         )
@@ -251,7 +251,7 @@ def test_regular_expressions(shop, lookup):
     ids=lambda expression: re.sub(r"\W+", "_", str(expression)),
 )
 def test_what_cannot_be_exact_is_refused(shop, expression):
-    moment = datetime(2000, 1, 1, tzinfo=timezone.utc)
+    moment = datetime(2000, 1, 1, tzinfo=UTC)
     store(shop, [{"text": "a\0b", "fill": "a", "moment": moment, "duration": timedelta(1)}])
     with pytest.raises(NotSupportedError, match="compute it in Python"):
         list(shop.Sample.objects.values(value=expression))
@@ -279,7 +279,7 @@ def test_now_advances_during_a_transaction(shop):
     store(shop, [{}])
     with transaction.atomic():
         shop.Sample.objects.update(text="begun")
-        before = datetime.now(timezone.utc)
+        before = datetime.now(UTC)
         shop.Sample.objects.update(moment=functions.Now())
     stored = shop.Sample.objects.get().moment
-    assert before - timedelta(milliseconds=1) < stored <= datetime.now(timezone.utc)
+    assert before - timedelta(milliseconds=1) < stored <= datetime.now(UTC)

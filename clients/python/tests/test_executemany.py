@@ -4,7 +4,6 @@ import contextlib
 import json
 import sqlite3
 import ssl
-import sys
 import time
 import urllib.request
 import uuid
@@ -34,8 +33,6 @@ DUMPS = [
     "SELECT id, quote(v), quote(up) FROM item",
     "SELECT id, quote(v), quote(last) FROM audit",
 ]
-#: In Python 3.10 and 3.13.0, the `executemany` of `sqlite3` fails with this clause.
-RETURNING = " RETURNING id" if (3, 11) <= sys.version_info < (3, 12) else ""
 
 conflicts = st.sampled_from(["", "OR ROLLBACK", "OR FAIL", "OR IGNORE", "OR REPLACE"])
 statements = st.builds(
@@ -63,7 +60,7 @@ rows = st.builds(list.__add__, st.lists(good_rows, min_size=2, max_size=9), last
 calls = st.one_of(
     st.tuples(statements, rows),
     st.tuples(statements, rows),
-    st.tuples(st.just(f"INSERT INTO item (id, v) VALUES (?, ?){RETURNING}"), rows),
+    st.tuples(st.just("INSERT INTO item (id, v) VALUES (?, ?) RETURNING id"), rows),
     st.sampled_from(["BEGIN", "COMMIT", "SAVEPOINT a", "ROLLBACK TO a", "RELEASE a"]),
 )
 

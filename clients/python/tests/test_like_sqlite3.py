@@ -2,7 +2,6 @@
 
 import contextlib
 import sqlite3
-import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -18,8 +17,7 @@ SCHEMA = """
 """
 
 MODES = [{}, {"isolation_level": None}]
-if sys.version_info >= (3, 12):
-    MODES += [{"autocommit": True}, {"autocommit": False}]
+MODES += [{"autocommit": True}, {"autocommit": False}]
 
 keys = st.integers(1, 3)
 values = st.one_of(
@@ -103,9 +101,6 @@ def observe(connection, call):
                 cursor.rowcount,
                 cursor.lastrowid if cursor.rowcount > 0 and "INSERT" in arguments[0] else None,
             )
-    except (sqlite3.Warning, sqlite3.ProgrammingError):
-        # Before Python 3.11, a second statement raised the first of these.
-        seen = sqlite3.ProgrammingError
     except (sqlite3.Error, OverflowError, UnicodeError) as error:
         # If sqlite3 cannot bind a value, it may wrap that error in the previous call's.
         is_wrapped = isinstance(error.__context__, (OverflowError, UnicodeError))

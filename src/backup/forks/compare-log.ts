@@ -112,7 +112,7 @@ const readWriteTimes = async (
   log: OwnLog,
 ): Promise<readonly number[] | undefined> => {
   const times: number[] = [];
-  for (let next = from; next <= through; ) {
+  for (let next = from; next <= through;) {
     const entries = await log.read(next, readBytesMax);
     if (entries.length === 0) return undefined;
     for (const { index, kind, data } of entries) {

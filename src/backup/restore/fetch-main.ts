@@ -44,8 +44,7 @@ export interface StoreOrigin {
 
 /** The source of a restore: a store or a local file. */
 export type BackupOrigin =
-  | ({ readonly kind: 'store' } & StoreOrigin)
-  | { readonly kind: 'file'; readonly path: string };
+  ({ readonly kind: 'store' } & StoreOrigin) | { readonly kind: 'file'; readonly path: string };
 
 /** A fetched and verified backup. */
 export interface RestoreFileInfo {

@@ -36,7 +36,7 @@ const copyInto = (
 ): void => {
   using target = files.create(path);
   const chunk = Buffer.allocUnsafe(chunkBytes);
-  for (let offset = 0; offset < file.bytes; ) {
+  for (let offset = 0; offset < file.bytes;) {
     const length = file.read(chunk, offset);
     target.write([chunk.subarray(0, length)], offset);
     offset += length;

@@ -10,10 +10,10 @@ import { basename, dirname } from 'node:path';
  * these match package.json.
  */
 export const pinnedRuntimes: Readonly<Record<string, string>> = {
-  'darwin-arm64': '24.23.0',
-  'darwin-x64': '24.18.1',
-  'linux-arm64': '24.24.0',
-  'linux-x64': '24.24.0',
+  'darwin-arm64': '26.15.0',
+  'darwin-x64': '26.10.0',
+  'linux-arm64': '26.15.1',
+  'linux-x64': '26.15.1',
 };
 
 /** Confining a process needs this, and so does measuring its memory and CPU time. */

@@ -14,7 +14,7 @@ const streamOf = (port: Worker | MessagePort): Duplex => {
     read: () => undefined,
     write: (bytes: Buffer, _encoding, done) => {
       // A copy, because a message carries the whole pool that a small buffer is part of.
-      port.postMessage(new Uint8Array(bytes));
+      port.postMessage(new Uint8Array(bytes), []);
       done();
     },
   });
@@ -65,7 +65,7 @@ export class ThreadClient<Service> {
       closedError: () => failure,
     });
     // 'exit' follows every error.
-    worker.on('error', (error) => {
+    worker.on('error', (error: Error) => {
       failure = error;
     });
     worker.on('exit', () => channel.close());

@@ -96,7 +96,7 @@ export class Sender {
   /** Each call starts with full batches again, so one large entry does not slow all later ones. */
   async #sendAll(entries: readonly ReadEntry[]): Promise<void> {
     let batchSize = this.#options.settings.maxBatchSize;
-    for (let offset = 0; offset < entries.length; ) {
+    for (let offset = 0; offset < entries.length;) {
       const batch = entries.slice(offset, offset + batchSize);
       const ending = await this.#sendWithRetries(batch);
       if (ending === 'aborted') return;

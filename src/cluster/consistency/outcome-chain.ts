@@ -17,8 +17,7 @@ export interface ChainMark {
 
 /** The comparison of two chains at their last common index. */
 export type ChainComparison =
-  | { readonly kind: 'unknown' }
-  | { readonly kind: 'same' | 'different'; readonly index: number };
+  { readonly kind: 'unknown' } | { readonly kind: 'same' | 'different'; readonly index: number };
 
 const insertMark = (marks: ChainMark[], mark: ChainMark, max: number): void => {
   const position = marks.findLastIndex(({ index }) => index <= mark.index);

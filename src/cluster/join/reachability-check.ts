@@ -82,7 +82,7 @@ const fetchProbeResponse = ({ host, port }: HostPort): Promise<Buffer | string> 
       resolve(`no response within ${reachabilityTimeoutMs / 1000} seconds`);
       socket.destroy();
     });
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       response = Buffer.concat([response, chunk]);
       if (response.length >= probeBytes) socket.destroy();
     });

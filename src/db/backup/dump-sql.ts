@@ -342,7 +342,7 @@ const isHighSurrogate = (text: string, at: number): boolean => {
 /** Never splits a surrogate pair, so each chunk can be encoded separately. */
 function* textLiteral(value: string): Generator<string> {
   yield "'";
-  for (let at = 0; at < value.length; ) {
+  for (let at = 0; at < value.length;) {
     const end = at + chunkCharacters;
     const next = isHighSurrogate(value, end - 1) ? end + 1 : end;
     yield value.slice(at, next).replaceAll("'", "''");

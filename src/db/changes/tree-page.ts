@@ -208,7 +208,7 @@ export const decodeRecord = (
   const [headerBytes, first] = varintAt(payload, 0);
   const values: SqlValue[] = [];
   let content = Number(headerBytes);
-  for (let at = first; at < Number(headerBytes); ) {
+  for (let at = first; at < Number(headerBytes);) {
     const [type, end] = varintAt(payload, at);
     const [value, length] = valueAt(payload, content, Number(type), decodeText);
     values.push(value);

@@ -13,12 +13,7 @@ import type { Treatment } from './pragmas.ts';
  * - `unknown`: not a statement that may run.
  */
 export type StatementAccess =
-  | 'read'
-  | 'write'
-  | 'schema'
-  | 'maintenance'
-  | 'connection'
-  | 'unknown';
+  'read' | 'write' | 'schema' | 'maintenance' | 'connection' | 'unknown';
 
 /** Statements, functions or modules that are treated alike. */
 export interface Rule {

@@ -190,7 +190,7 @@ const splitStatements = (text: string, slotsMax: number): StatementText => {
   );
   const statements: ParsedStatement[] = [];
   let slots = 0;
-  for (let from = 0; from < tokens.length; ) {
+  for (let from = 0; from < tokens.length;) {
     const end = statementEnd(text, tokens, from);
     const until = tokens[end]?.start ?? text.length;
     if (end > from) {

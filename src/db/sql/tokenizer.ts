@@ -164,7 +164,7 @@ export const tokenFrom = (text: string, from: number): Token | undefined => {
 /** All tokens of `text`, without white space and comments, up to `countMax`. */
 export const tokensOf = (text: string, countMax = Infinity): readonly Token[] => {
   const tokens: Token[] = [];
-  for (let at = skipBlank(text, 0); at < text.length && tokens.length < countMax; ) {
+  for (let at = skipBlank(text, 0); at < text.length && tokens.length < countMax;) {
     const token = tokenAt(text, at);
     tokens.push(token);
     at = skipBlank(text, token.end);

@@ -59,7 +59,7 @@ const validRunsOf = (bytes: Uint8Array): readonly string[] => {
   const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const runs: string[] = [];
   let from = 0;
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const length = characterLength(bytes, at);
     if (length === 0) {
       runs.push(buffer.toString('utf8', from, at));

@@ -18,7 +18,7 @@ export const mayKeepDeleteMarkers = (engine: Engine, index: string): boolean => 
   // With `contentless_delete`, a delete stores only the rowid.
   if (hasSecondFormat(structure)) return false;
   const numbers: number[] = [];
-  for (let at = 4; at < structure.length; ) {
+  for (let at = 4; at < structure.length;) {
     const [value, end] = varintAt(structure, at);
     numbers.push(Number(value));
     at = end;

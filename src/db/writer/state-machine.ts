@@ -97,9 +97,7 @@ export interface Executed {
 
 /** Unless the result is `Executed`, nothing has changed. */
 export type ExecuteResult =
-  | Executed
-  | { readonly kind: 'needs-own-transaction' }
-  | { readonly kind: 'mixed-foreign-keys' };
+  Executed | { readonly kind: 'needs-own-transaction' } | { readonly kind: 'mixed-foreign-keys' };
 
 /** An entry in the open transaction, with what it takes to apply it again after a rollback. */
 type OpenEntry =

@@ -59,7 +59,7 @@ export class FrameFeed {
   constructor(options: FrameFeedOptions) {
     const { socket } = options;
     this.#options = options;
-    const listeners = socket.listeners('data');
+    const listeners = socket.listeners('data') as ((chunk: Buffer) => void)[];
     this.#parse = (part) => {
       for (const listener of listeners) listener.call(socket, part);
     };

@@ -69,7 +69,7 @@ export function* decodeOutputs(
 ): Sliced<readonly Output[]> {
   const outputs: Output[] = [];
   const pace = new Pace();
-  for (let start = 0; start < json.length; ) {
+  for (let start = 0; start < json.length;) {
     const newlineAt = json.indexOf(newline, start);
     const isComplete = newlineAt >= 0;
     const end = isComplete ? newlineAt : json.length;

@@ -184,7 +184,7 @@ const sendPieces = async (
 
 /** Moves pieces to `head` until it is large. Returns whether they have ended. */
 const collectHead = async (pieces: Pieces, head: string[]): Promise<boolean> => {
-  for (let length = 0; length <= firstChunkBytes; ) {
+  for (let length = 0; length <= firstChunkBytes;) {
     const piece = await pieces.next();
     if (piece.done === true) return true;
     head.push(piece.value);

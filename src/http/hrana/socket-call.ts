@@ -123,7 +123,7 @@ export class SocketCall implements RepeatableExchange, SocketSide, CallConnectio
   async sendInParts(pieces: AsyncIterable<string> | Iterable<string>): Promise<void> {
     for await (const piece of pieces) {
       this.charge.setInTransit(piece.length);
-      for (let at = 0; at < piece.length; ) {
+      for (let at = 0; at < piece.length;) {
         if (this.#isAbandoned) return;
         const end = endOfPart(piece, at);
         await this.#sendMessage(partMessage(this.#id, piece.slice(at, end)));

@@ -22,7 +22,7 @@ export interface LogServiceEffects extends NodeEffects {
 }
 
 /** Posts a message to the main thread, transferring the buffers. */
-export type SendFromLog = (message: FromLogThread, transfer: readonly ArrayBuffer[]) => void;
+export type SendFromLog = (message: FromLogThread, transfer: ArrayBuffer[]) => void;
 
 /** Serves one log. Ignores messages after it has sent `failed` or `closed`. */
 export class LogService {

@@ -103,7 +103,7 @@ export class SegmentReader {
     const numberMax = frame + (this.#fileBytes - position) / frameHeaderBytes;
     const topBytes = sharedTopBytes(frame, Math.floor(numberMax));
     const topBytesOffset = frameNumberTopByte + 1 - topBytes.length;
-    for (let at = position + frameAlignmentBytes; at < this.#fileBytes; ) {
+    for (let at = position + frameAlignmentBytes; at < this.#fileBytes;) {
       const bytes = this.#bytesAt(at, frameHeaderBytes);
       const last = bytes.length - frameHeaderBytes;
       let offset = 0;

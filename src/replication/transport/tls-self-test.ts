@@ -83,7 +83,7 @@ const waitForOutcome = (
       probes.register(`${socket.localAddress}:${socket.localPort}`);
     });
     socket.once(connectEvent, () => socket.write(hello));
-    socket.on('data', (bytes) => {
+    socket.on('data', (bytes: Buffer) => {
       if (connectEvent === 'secureConnect' || !isAlert(bytes)) end('accepted');
     });
     socket.on('error', () => undefined);

@@ -60,8 +60,7 @@ export interface SnapshotAnnouncement extends SnapshotOffer {
 
 /** How sending a snapshot ended. */
 export type SnapshotSendResult =
-  | { readonly kind: 'complete' }
-  | { readonly kind: 'failed'; readonly reason: string };
+  { readonly kind: 'complete' } | { readonly kind: 'failed'; readonly reason: string };
 
 export interface OutgoingSnapshot {
   readonly announcement: SnapshotAnnouncement;

@@ -8,8 +8,7 @@ export const decodeError = (reason: string): CodedError => new CodedError('bad_r
 
 /** A decoded value, or why there is none. */
 export type Decoded<T> =
-  | { readonly kind: 'ok'; readonly value: T }
-  | { readonly kind: 'broken'; readonly reason: string };
+  { readonly kind: 'ok'; readonly value: T } | { readonly kind: 'broken'; readonly reason: string };
 
 /** Runs a decoder and converts `bad_request` errors to a result. Other errors propagate. */
 export const tryDecode = <T>(decode: () => T): Decoded<T> => {

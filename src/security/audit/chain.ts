@@ -92,7 +92,7 @@ const lineBytesMax = 64 * 1024;
 function* readLines(path: string, files: FileSystem): Generator<string, number> {
   using file = files.open(path, 'read');
   let rest = Buffer.alloc(0);
-  for (let at = 0; ; ) {
+  for (let at = 0; ;) {
     const chunk = Buffer.alloc(chunkBytes);
     const count = file.read(chunk, at);
     if (count === 0) return rest.length;

@@ -128,8 +128,7 @@ export interface JoinServer {
 
 /** A client of the join listener. Its first connection presents no key. */
 export type JoiningPeer =
-  | { readonly kind: 'anonymous' }
-  | { readonly kind: 'key'; readonly keyPin: string };
+  { readonly kind: 'anonymous' } | { readonly kind: 'key'; readonly keyPin: string };
 
 const isJoin = (socket: TLSSocket): boolean =>
   socket.alpnProtocol === joinAlpn && !socket.isSessionReused();
@@ -180,11 +179,7 @@ interface ExpiredCertificate {
 
 /** What the certificate of an API client proves. With `none`, the client presented none. */
 export type ClientCertificate =
-  | CertificateUser
-  | UnnamedCertificate
-  | { readonly kind: 'none' }
-  | Refused
-  | ExpiredCertificate;
+  CertificateUser | UnnamedCertificate | { readonly kind: 'none' } | Refused | ExpiredCertificate;
 
 /**
  * Deliberately looser than a valid URI. A malformed claim to a Stockade identity must be refused,

@@ -23,7 +23,7 @@ const copyLog = async (
       const snapshot = { index: compactedIndex, term: compactedTerm };
       await target.append({ ...emptyAppend, snapshot, hardState: undefined });
     }
-    for (let next: LogIndex = indexAfter(compactedIndex); next <= lastIndex; ) {
+    for (let next: LogIndex = indexAfter(compactedIndex); next <= lastIndex;) {
       const entries = await source.read(next, readBytesMax);
       const last = entries.at(-1);
       if (last === undefined) break;

@@ -94,7 +94,7 @@ test('BAK-08: with two writers, a restore gives a state that one of them had, or
     before: steps(action, 6),
     after: steps(fc.tuple(actors, action), 20),
   });
-  const property = fc.asyncProperty(history, async ({ encrypts, hasBackup, before, after }) => {
+  const property = fc.property(history, async ({ encrypts, hasBackup, before, after }) => {
     const { store, original } = await start(encrypts);
     if (hasBackup) await perform(original, ['work', 'backUp']);
     await perform(original, before);
@@ -121,7 +121,7 @@ test('BAK-08: with two writers, a restore gives a state that one of them had, or
 });
 
 test('one writer never raises archive_forked, and its newest state can be restored', async () => {
-  const property = fc.asyncProperty(isEncrypted, steps(action, 40), async (encrypts, history) => {
+  const property = fc.property(isEncrypted, steps(action, 40), async (encrypts, history) => {
     const { store, original } = await start(encrypts);
     for (const name of [
       ...history,
@@ -143,7 +143,7 @@ test('one writer never raises archive_forked, and its newest state can be restor
 
 test('a writer that returns from a disk snapshot without an archived write raises archive_forked', async () => {
   const history = fc.tuple(steps(action, 8), steps(action, 8), fc.boolean(), fc.nat(12));
-  const property = fc.asyncProperty(history, async ([before, lost, recovers, unarchived]) => {
+  const property = fc.property(history, async ([before, lost, recovers, unarchived]) => {
     const { store, original } = await start(false);
     await perform(original, before);
     const snapshot = original.copy();
@@ -164,7 +164,7 @@ test('a writer that returns from a disk snapshot without an archived write raise
 
 test('a restart after a gap, or after a recovery that loses writes, raises no alarm', async () => {
   const history = fc.tuple(steps(action, 8), steps(action, 8), fc.constantFrom('gap', 'recovery'));
-  const property = fc.asyncProperty(history, async ([before, after, event]) => {
+  const property = fc.property(history, async ([before, after, event]) => {
     const { store, original } = await start(false);
     await perform(original, [...before, 'deliver']);
     const behind = original.copy();
@@ -192,7 +192,7 @@ test('a restart after a gap, or after a recovery that loses writes, raises no al
 
 test('one writer that keeps its log stays in its timeline', async () => {
   const ordinary = action.filter((name) => name !== 'compact' && name !== 'delayUpload');
-  const property = fc.asyncProperty(steps(ordinary, 20), async (history) => {
+  const property = fc.property(steps(ordinary, 20), async (history) => {
     const { original } = await start(false);
     await perform(original, [...history, 'work']);
     assert.equal(original.timeline, 1);

@@ -122,9 +122,11 @@ const checkHistories = async (
   check: (incident: Incident, history: History, t: TestContext) => Promise<string>,
 ) => {
   const outcomes: Record<string, number> = {};
-  for (const [at, history] of fc
-    .sample(historiesWith(otherGroup), { numRuns, unbiased: true })
-    .entries()) {
+  const histories = await fc.sample<History>(historiesWith(otherGroup), {
+    numRuns,
+    plugins: [fc.unbiased()],
+  });
+  for (const [at, history] of histories.entries()) {
     await t.test(`history ${at}`, async (inner) => {
       const incident = await Incident.open(inner, ...history.schema);
       run(incident, 'app', history.earlier);

@@ -14,8 +14,8 @@ test('a freed slot is reused, and live values never share one', () => {
   assert.deepEqual([slab.size, slab.take(first), slab.take(second)], [2, 'third', 'other']);
 });
 
-test('any sequence of put and take matches a Map', () => {
-  fc.assert(
+test('any sequence of put and take matches a Map', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.nat(30), { maxLength: 200 }), (steps) => {
       const slab = new Slab<object>();
       const expected = new Map<number, object>();

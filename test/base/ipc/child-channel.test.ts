@@ -4,7 +4,7 @@ import { EventEmitter } from 'node:events';
 import { globSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { backupChecks } from '#backup/backup-checks.ts';
 import { loadChecks } from '#backup/load/load-checks.ts';
 import { sqliteChecks } from '#backup/sqlite/sqlite-checks.ts';
@@ -113,7 +113,7 @@ test('IPC-01 only a bounded amount of plain data is decoded, even for a result t
   oversized.assertStopped(/a message of \d+ bytes/);
 });
 
-test('whatever plain data is encoded passes the decoder of a parent', () => {
+test('whatever plain data is encoded passes the decoder of a parent', async () => {
   const key = fc.oneof(fc.string(), fc.string({ unit: 'binary', minLength: 60, maxLength: 90 }));
   const leaf = fc.oneof(fc.maxSafeInteger(), fc.double(), fc.boolean(), fc.uint8Array(), key);
   const value = fc.anything({ key, values: [leaf] });
@@ -124,7 +124,7 @@ test('whatever plain data is encoded passes the decoder of a parent', () => {
     const frame = Buffer.from(trusting.encode({ result }));
     assert.deepEqual(checking.decodeUntrusted(frame), trusting.decode(frame));
   });
-  fc.assert(property, { seed: 1, numRuns: 300, examples });
+  await fc.assert(property, { seed: 1, numRuns: 300, examples });
 });
 
 test('IPC-01 a message that fits no call costs the child', () => {
@@ -200,7 +200,7 @@ test('IPC-02 a reply of the right shape that cannot belong to its request costs 
   }
 });
 
-test('IPC-01 no random reply, call or frame of any child throws in its parent', () => {
+test('IPC-01 no random reply, call or frame of any child throws in its parent', async () => {
   const children: readonly ChildChecks<object>[] = [
     writerChecks,
     readerChecks,
@@ -226,13 +226,13 @@ test('IPC-01 no random reply, call or frame of any child throws in its parent', 
         const isObject = Object.getPrototypeOf(result ?? 0) === Object.prototype;
         assert.ok(fake.child.isKilled || shape === ignored || !isObject);
       });
-      fc.assert(property, options);
+      await fc.assert(property, options);
     }
     for (const method of Object.keys(checks.calls)) {
       const property = fc.property(value, (request) => {
         connectFake(checks).send({ id: 0, method, request });
       });
-      fc.assert(property, options);
+      await fc.assert(property, options);
     }
   }
   const frames = fc.property(fc.uint8Array(), fc.boolean(), (bytes, isResult) => {
@@ -241,7 +241,7 @@ test('IPC-01 no random reply, call or frame of any child throws in its parent', 
     fake.sendFrame(isResult ? replyWith(Buffer.from(bytes)) : bytes);
     assert.ok(fake.child.isKilled);
   });
-  fc.assert(frames, { seed: 1, numRuns: 2000 });
+  await fc.assert(frames, { seed: 1, numRuns: 2000 });
 });
 
 test('a channel without checks is made only for a job that opens no database', () => {

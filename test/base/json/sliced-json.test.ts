@@ -24,7 +24,7 @@ const assertSameAsNative = (text: string): void => {
 /** `~` makes the value around it long, inside or outside a string. */
 const padded = (text: string): string => text.replaceAll('~', ' '.repeat(jsonPieceLength));
 
-test('valid JSON has the same value wherever it is cut', () => {
+test('valid JSON has the same value wherever it is cut', async () => {
   const key = fc.constantFrom('"a"', '"1"', '"__proto__"', '"~"', '"\\",:"');
   const scalar = fc.constantFrom('1', 'null', '"~]"', '"\\\\"', '~2.5', 'true~', '[~]', '{~}');
   const { value } = fc.letrec<{ value: string }>((tie) => ({
@@ -37,18 +37,18 @@ test('valid JSON has the same value wherever it is cut', () => {
         .map((members) => `{${members.map((member) => member.join(':')).join()}}`),
     ),
   }));
-  fc.assert(
+  await fc.assert(
     fc.property(value, (text) => assertSameAsNative(padded(text))),
     { numRuns: 300 },
   );
 });
 
-test('invalid JSON stays invalid wherever it is cut', () => {
+test('invalid JSON stays invalid wherever it is cut', async () => {
   const handPicked =
     '~ [1~,] [~,1] [[~],] [,[~]] [[~][~]] [1[~]] [[~]1] {[~]:1} {"a"[~]} [~} "~ 1~,2';
   for (const text of handPicked.split(' ')) assertSameAsNative(padded(text));
   const part = fc.constantFrom(...'[ ] { } , , : 1 "a" "a": ~ "~" [~] " \\'.split(' '));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(part, { maxLength: 6 }), (parts) => {
       for (const text of [`[${parts.join('')}]`, `{"a":${parts.join('')}}`])
         assertSameAsNative(padded(text));

@@ -12,8 +12,8 @@ const faultOf = (text: string, depth = depthMax): string => {
   return parsed.kind === 'fault' ? `${parsed.line}: ${parsed.reason}` : '';
 };
 
-test('valid JSON is accepted', () => {
-  fc.assert(
+test('valid JSON is accepted', async () => {
+  await fc.assert(
     fc.property(fc.jsonValue({ maxDepth: 5 }), fc.constantFrom(undefined, 2), (value, space) => {
       const text = JSON.stringify(value, undefined, space);
       assert.equal(faultOf(text), '');
@@ -21,8 +21,8 @@ test('valid JSON is accepted', () => {
   );
 });
 
-test('text that JSON.parse refuses is refused', () => {
-  fc.assert(
+test('text that JSON.parse refuses is refused', async () => {
+  await fc.assert(
     fc.property(
       fc.string({ unit: fc.constantFrom(...'[]{},:"\\ 01.e-+nutrlfas'.split('')) }),
       (text) => {

@@ -24,10 +24,10 @@ test('DNS names are lowercased and addresses are canonicalized', () => {
   }
 });
 
-test('a certificate matches the IPv6 address that it was issued for', () => {
+test('a certificate matches the IPv6 address that it was issued for', async () => {
   // Zeros are frequent, because the canonical notation abbreviates them.
   const group = fc.oneof(fc.constant(0), fc.integer({ min: 0, max: 0xffff }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(group, { minLength: 8, maxLength: 8 }), (groups) => {
       const address = groups.map((one) => one.toString(16)).join(':');
       const { certificate } = issueHttps({ authority: clientCa, cluster, now, hosts: [address] });

@@ -229,7 +229,7 @@ test('a random table, saved in any way, is imported unchanged or refused', async
   });
   let importedCount = 0;
   const numRuns = 400;
-  const property = fc.asyncProperty(saving, async ({ rows, separator, lineEnd, ...how }) => {
+  const property = fc.property(saving, async ({ rows, separator, lineEnd, ...how }) => {
     const headings = ['w', 'x', 'y', 'z'].slice(0, rows[0]?.length);
     const quote = (field: string) =>
       how.quotesAll || /["\r\n]/.test(field) || field.includes(separator)

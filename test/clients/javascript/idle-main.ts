@@ -4,7 +4,7 @@ import { createClient } from '../../../clients/javascript/src/index.ts';
 
 const db = createClient(JSON.parse(process.argv[2] ?? ''));
 const way = "SELECT 'over HTTPS'";
-for (let ways = ''; ways !== 'on a socket,on a socket'; ) {
+for (let ways = ''; ways !== 'on a socket,on a socket';) {
   const tx = await db.transaction('read');
   const results = [await db.execute(way), await tx.execute(way)];
   ways = results.map(({ rows }) => rows[0]?.[0] as string).join();

@@ -180,7 +180,7 @@ test('random calls have the results and errors of a local file', async () => {
   let fileCount = 0;
   const intMode = fc.constantFrom<IntMode>('number', 'bigint', 'string');
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       intMode,
       fc.array(action, { minLength: 4, maxLength: 10 }),
       async (chosen, actions) => {

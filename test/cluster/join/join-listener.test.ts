@@ -55,7 +55,7 @@ after(() => listener.close());
 const sendAndReadAll = (socket: Socket, output: Uint8Array = Buffer.alloc(0)): Promise<Buffer> =>
   new Promise((resolve) => {
     const chunks: Buffer[] = [];
-    socket.on('data', (chunk) => chunks.push(chunk));
+    socket.on('data', (chunk: Buffer) => chunks.push(chunk));
     socket.on('error', () => undefined);
     socket.on('close', () => resolve(Buffer.concat(chunks)));
     socket.write(output);

@@ -62,11 +62,11 @@ test('join messages match join.proto and round-trip', () => {
   assert.deepEqual(decodeOffer(encodeOffer('pem')), { kind: 'ok', value: 'pem' });
 });
 
-test('FRM-06 corrupt or random input is reported as malformed and never throws', () => {
+test('FRM-06 corrupt or random input is reported as malformed and never throws', async () => {
   const encoded = encodeRequest(request);
   for (let length = 0; length < encoded.length; length++)
     decodeRequest(encoded.subarray(0, length));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (input) => {
       for (const decode of [decodeRequest, decodeResponse, decodeRefusal, decodeOffer]) {
         decode(input);

@@ -58,8 +58,8 @@ test('text that is not a token has its own error, which does not quote it', () =
   );
 });
 
-test('arbitrary text fails only with the expected errors', () => {
-  fc.assert(
+test('arbitrary text fails only with the expected errors', async () => {
+  await fc.assert(
     fc.property(
       fc.oneof(fc.string(), fc.stringMatching(/^STK1-[a-z0-9-]{1,9}-[A-Z2-7]{0,200}$/)),
       (wrong) => {
@@ -82,8 +82,8 @@ test('an expired token is distinguished from a local clock that is behind', () =
   });
 });
 
-test('base32 round-trips and rejects non-canonical text', () => {
-  fc.assert(
+test('base32 round-trips and rejects non-canonical text', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
       assert.deepEqual(decodeBase32(encodeBase32(bytes)), Buffer.from(bytes));
     }),

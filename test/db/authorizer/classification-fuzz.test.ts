@@ -74,7 +74,7 @@ const text = fc
   .tuple(
     fc.constantFrom(...additions),
     fc.array(fc.constantFrom(...samples), { minLength: 1, maxLength: 2 }),
-    fc.infiniteStream(separator),
+    fc.iterator(separator),
     fc.constantFrom(...additions),
     fc.boolean(),
   )
@@ -162,7 +162,7 @@ const check = (
   return true;
 };
 
-test('SQL-40 classification never understates what a statement does', (t) => {
+test('SQL-40 classification never understates what a statement does', async (t) => {
   const oracle = new DatabaseSync(':memory:');
   oracle.exec(schema);
   const engine = new Database(':memory:');
@@ -172,7 +172,7 @@ test('SQL-40 classification never understates what a statement does', (t) => {
     engine.close();
   });
   let accepted = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(text, (sql) => {
       const { statements, refusal } = parseText(sql);
       if (refusal !== undefined) return;

@@ -27,7 +27,7 @@ export interface ScheduledBatch {
 /** Random batches of one to ten entries. */
 export const drawBatches = (draw: Draw, entries: number): readonly ScheduledBatch[] => {
   const batches: ScheduledBatch[] = [];
-  for (let through = 0; through < entries; ) {
+  for (let through = 0; through < entries;) {
     through = Math.min(entries, through + 1 + draw.below(draw.chance(20) ? 10 : 4));
     const abandoned = draw.chance(20) ? 1 + draw.below(entries) : 0;
     batches.push({ through, restart: draw.chance(20), asLeader: draw.chance(50), abandoned });

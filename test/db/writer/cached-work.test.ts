@@ -70,7 +70,7 @@ test('with change capture, a commit that plans a batch again costs what its entr
   const replicas = new Replicas(t, schema, true, { changes });
   const texts: string[] = [];
   // Several times what the caches may save, however fast the machine is.
-  for (let coldMs = 0; coldMs < 2000; ) {
+  for (let coldMs = 0; coldMs < 2000;) {
     const text = `INSERT INTO t VALUES (${slowToPlan(texts.length)})`;
     texts.push(text);
     coldMs += cpuMsOf(() => replicas.send([text]));

@@ -193,7 +193,7 @@ test('a crash at any step of a vacuum recovers to the same database', (t) => {
   writer.close();
   const results = new Set<string>();
   let crashes = 0;
-  for (let crashed = true; crashed; ) {
+  for (let crashed = true; crashed;) {
     const copy = temporaryDirectory(t);
     cpSync(directory, copy, { recursive: true });
     // No crash is injected while the writer opens.

@@ -127,8 +127,8 @@ test('the npm package runs a cluster, a vector query, the console and a restore'
   assert.ok((await run('stockade-certs', '--version')).includes(version));
 
   // Under another Node.js, the first commands fetch the pinned one, which the cluster then uses.
-  const onNode20 = [pretendVersion('20.0.0'), programOf('stockade'), '--version'];
-  await Promise.all([1, 2].map(() => promisify(execFile)(process.execPath, onNode20)));
+  const onOtherNode = [pretendVersion('26.0.0'), programOf('stockade'), '--version'];
+  await Promise.all([1, 2].map(() => promisify(execFile)(process.execPath, onOtherNode)));
   assert.deepEqual(readdirSync(join(target, 'runtime')), [
     `node-linux-${process.arch}-${process.versions.node}`,
   ]);

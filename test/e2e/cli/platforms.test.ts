@@ -21,7 +21,7 @@ import { stockade } from '#test/harness/command.ts';
 import { freePortBase } from '#test/harness/ports.ts';
 import { eventually, timeoutMs } from '#test/harness/wait.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
-import { pretendPlatform, pretendVersion, withoutExecve } from '#test/tools/pretend.ts';
+import { pretendPlatform, pretendVersion } from '#test/tools/pretend.ts';
 
 const root = join(import.meta.dirname, '..', '..', '..');
 const launcher = join(root, 'tools', 'stockade.mjs');
@@ -47,13 +47,13 @@ const launch = (t: TestContext, path: string, command: string, args: readonly st
   return JSON.parse(execFileSync(command, args, { ...asText, cwd: root, env })) as unknown;
 };
 
-test("stockade gets the pinned Node.js instead of another of 24, and its caller's PATH", (t) => {
+test("stockade gets the pinned Node.js instead of another of 26, and its caller's PATH", (t) => {
   const directory = temporaryDirectory(t);
   copyFileSync(process.execPath, join(directory, 'node'));
   const path = `${directory}:${process.env['PATH']}`;
   const node = realpathSync(join(root, 'node_modules', `node-linux-${process.arch}`, 'bin/node'));
   assert.deepEqual(launch(t, path, launcher, []), { node, path });
-  assert.deepEqual(launch(t, path, 'node', [withoutExecve, launcher]), { node, path });
+  assert.deepEqual(launch(t, path, 'node', [launcher]), { node, path });
   assert.deepEqual(launch(t, path, 'npm', ['start', '--silent']), { node, path });
 });
 
@@ -61,11 +61,11 @@ test('run refuses an older Node.js, and serves with a warning on a newer one', a
   const cluster = await Cluster.withoutNodes(1);
   t.after(() => cluster.remove());
   const run = [stockadeProgram, 'run', '--config', join(cluster.directory, 'n1', 'node.yaml')];
-  const older = spawnSync(process.execPath, [pretendVersion('24.11.1'), ...run], asText);
+  const older = spawnSync(process.execPath, [pretendVersion('26.0.0'), ...run], asText);
   assert.equal(older.status, 78);
-  assert.match(older.stderr, /Node\.js 24\.11\.1 is older than the pinned/);
+  assert.match(older.stderr, /Node\.js 26\.0\.0 is older than the pinned/);
 
-  const newer = spawn(process.execPath, [pretendVersion('26.0.0'), ...run]);
+  const newer = spawn(process.execPath, [pretendVersion('28.0.0'), ...run]);
   t.after(() => newer.kill('SIGKILL'));
   let log = '';
   newer.stderr.on('data', (chunk) => {
@@ -74,7 +74,14 @@ test('run refuses an older Node.js, and serves with a warning on a newer one', a
   await eventually('the node serves', () => Promise.resolve(log.includes('serving')));
   newer.kill();
   await once(newer, 'exit');
-  assert.match(log, /Node\.js 26\.0\.0 is newer than the pinned/);
+  assert.match(log, /Node\.js 28\.0\.0 is newer than the pinned/);
+});
+
+test('on an earlier major version of Node.js, the launcher names the one that it needs', () => {
+  const args = [pretendVersion('24.24.0'), launcher];
+  const { status, stderr } = spawnSync(process.execPath, args, asText);
+  assert.equal(stderr, 'stockade: this is Node.js 24.24.0, but 26 or newer is needed.\n');
+  assert.equal(status, 1);
 });
 
 test('on Windows, the launchers stop with one sentence', () => {

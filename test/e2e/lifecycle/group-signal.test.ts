@@ -1,4 +1,4 @@
-// `timeout` and dumb-init signal the process group, so a node gets SIGTERM from its launcher too.
+// `timeout` and dumb-init signal the process group, so a node can get SIGTERM more than once.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -9,7 +9,6 @@ import { test } from 'node:test';
 import { isNodeRunning } from '#cli/cluster/admin-client.ts';
 import { sendSignal } from '#test/e2e/support/process-tree.ts';
 import { eventually } from '#test/harness/wait.ts';
-import { withoutExecve } from '#test/tools/pretend.ts';
 import { prepareNode } from './prepared-node.ts';
 
 const launcher = join(import.meta.dirname, '../../../tools/stockade.mjs');
@@ -17,7 +16,7 @@ const launcher = join(import.meta.dirname, '../../../tools/stockade.mjs');
 test('a node finishes its requests and exits with 0, however often SIGTERM arrives', async (t) => {
   const { config, httpPort, ca, password } = await prepareNode();
   appendFileSync(config, 'node.drainMs: 120000\n');
-  const child = spawn(process.execPath, [withoutExecve, launcher, 'run', '--config', config], {
+  const child = spawn(process.execPath, [launcher, 'run', '--config', config], {
     detached: true,
   });
   const group = -(child.pid ?? assert.fail('the launcher did not start'));
@@ -46,7 +45,6 @@ test('a node finishes its requests and exits with 0, however often SIGTERM arriv
   const responded = once(running, 'response');
   process.kill(group, 'SIGTERM');
   await waitForLog('stopping');
-  // The kernel may have merged the first signal with the forwarded one.
   process.kill(group, 'SIGTERM');
   running.end('["SELECT 1"]');
   const [response] = await responded;
@@ -56,7 +54,7 @@ test('a node finishes its requests and exits with 0, however often SIGTERM arriv
 
 test('a node does not outlive a launcher that is killed', async (t) => {
   const { config, data } = await prepareNode();
-  const child = spawn(process.execPath, [withoutExecve, launcher, 'run', '--config', config], {
+  const child = spawn(process.execPath, [launcher, 'run', '--config', config], {
     stdio: 'ignore',
     detached: true,
   });

@@ -29,8 +29,8 @@ class RecordingProxy {
   constructor(target: number) {
     this.#server = createServer((client) => {
       const upstream = connect(target, '127.0.0.1');
-      client.on('data', (chunk) => this.chunks.push(chunk));
-      upstream.on('data', (chunk) => this.chunks.push(chunk));
+      client.on('data', (chunk: Buffer) => this.chunks.push(chunk));
+      upstream.on('data', (chunk: Buffer) => this.chunks.push(chunk));
       for (const socket of [client, upstream]) socket.on('error', () => undefined);
       client.pipe(upstream).pipe(client);
     });

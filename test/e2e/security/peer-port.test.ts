@@ -43,7 +43,7 @@ const sendAndCollect = (socket: Socket, hello: Buffer): Promise<{ bytes: Buffer;
     const chunks: Buffer[] = [];
     let error = '';
     socket.setTimeout(timeoutMs, () => socket.destroy(new Error('still open')));
-    socket.on('data', (chunk) => chunks.push(chunk));
+    socket.on('data', (chunk: Buffer) => chunks.push(chunk));
     socket.on('error', (reason: Error & { code?: string }) => {
       error = `${reason.code ?? ''} ${reason.message}`;
     });

@@ -177,7 +177,7 @@ test(
     await waitUntilReady(cluster, 2);
 
     const count = isFullSize ? 3000 : 150;
-    const cases = fc.sample(transactions, 2 * count);
+    const cases = await fc.sample(transactions, { numRuns: 2 * count });
     for (const leader of [0, 2]) {
       await cluster.transferTo(leader);
       for (const [number, batches] of cases.splice(0, count).entries())

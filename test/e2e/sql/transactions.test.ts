@@ -119,7 +119,7 @@ test('concurrent transfers through all nodes lose no update, and the replicas ma
     }
   })();
   const clients = [0, 1, 2, 0, 1, 2].map(async (at, client) => {
-    for (let done = 0; done < transfersEach; ) {
+    for (let done = 0; done < transfersEach;) {
       const source = 1 + ((client + done) % 4);
       const end = await transfer(at, source, 1 + (source % 4));
       if (end === 'done') done += 1;

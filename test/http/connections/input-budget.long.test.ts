@@ -5,7 +5,7 @@ import type { IncomingMessage } from 'node:http';
 import { connect, Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { WebSocket } from 'ws';
 import { FrameBoundaries } from '#http/connections/frame-boundaries.ts';
 import { socketLoginFramesMax } from '#http/limits.ts';
@@ -152,7 +152,7 @@ test('DOS-22 a login stops waiting when its connection closes', { timeout: 60_00
   assert.equal((await waiting).kind, 'refused');
 });
 
-test('the ends of frames are found wherever their input is cut', () => {
+test('the ends of frames are found wherever their input is cut', async () => {
   const headers = ['8180', '0105', '89fd', '81fe0100', '81ff0000000000010001'];
   const restBytes = [4, 5, 4 + 125, 4 + 256, 4 + 65_537];
   const frames = headers.map((hex, at) =>
@@ -165,7 +165,7 @@ test('the ends of frames are found wherever their input is cut', () => {
       const input = Buffer.concat(sent);
       const boundaries = new FrameBoundaries();
       const lengths: number[] = [];
-      for (let start = 0, offset = 0; offset < input.length; ) {
+      for (let start = 0, offset = 0; offset < input.length;) {
         offset += boundaries.advance(input.subarray(offset, offset + step));
         if (!boundaries.isComplete) continue;
         lengths.push(offset - start);
@@ -177,5 +177,5 @@ test('the ends of frames are found wherever their input is cut', () => {
       );
     },
   );
-  fc.assert(property, { seed: 1, examples: [[frames, 1]] });
+  await fc.assert(property, { seed: 1, examples: [[frames, 1]] });
 });

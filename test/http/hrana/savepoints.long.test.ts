@@ -88,7 +88,7 @@ test('after any DDL and savepoints, the authorizer has the schema that SQLite ha
     }
   };
   const transactions = fc.array(step, { minLength: 8, maxLength: 12 });
-  await fc.assert(fc.asyncProperty(transactions, check), { numRuns: 10, endOnFailure: true });
+  await fc.assert(fc.property(transactions, check), { numRuns: 10, endOnFailure: true });
 });
 
 test('savepoints share their entries, whatever their names', async (context) => {

@@ -48,8 +48,8 @@ const plainRecord = (item: LogRecord): unknown =>
     ? { ...item, entry: { ...item.entry, data: Buffer.from(item.entry.data).toString('hex') } }
     : item;
 
-test('records round-trip', () => {
-  fc.assert(
+test('records round-trip', async () => {
+  await fc.assert(
     fc.property(fc.array(record, { maxLength: 20 }), (records) => {
       const decoded = decodeBatch(encodeBatch(records));
       assert.deepEqual(decoded.map(plainRecord), records.map(plainRecord));
@@ -85,8 +85,8 @@ test('a record of an unknown kind is refused, an unknown field inside a record i
   assert.deepEqual(snapshot, { kind: 'snapshot', index: 9, term: 0 });
 });
 
-test('malformed input fails only with the expected error', () => {
-  fc.assert(
+test('malformed input fails only with the expected error', async () => {
+  await fc.assert(
     fc.property(
       fc.array(record, { minLength: 1, maxLength: 3 }),
       fc.nat(),

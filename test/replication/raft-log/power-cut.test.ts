@@ -287,8 +287,8 @@ const run = (steps: readonly Step[]): number => {
   return operations;
 };
 
-test('a power failure loses no acknowledged append and invents none', () => {
-  fc.assert(
+test('a power failure loses no acknowledged append and invents none', async () => {
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 60 }), (steps) => {
       run(steps);
     }),

@@ -173,7 +173,7 @@ test('FRM-09 integers above 2^53 and impossible logs are rejected', () => {
   for (const [kind, bytes, reason] of cases) assert.match(brokenReason(kind, bytes), reason);
 });
 
-test('FRM-06 mutated and random input never throws, and accepted messages are valid', () => {
+test('FRM-06 mutated and random input never throws, and accepted messages are valid', async () => {
   const kinds = fc.constantFrom(...Object.values(messageFrameKind));
   const changed = fc
     .record({
@@ -190,7 +190,7 @@ test('FRM-06 mutated and random input never throws, and accepted messages are va
     changed,
     fc.uint8Array({ maxLength: 200 }).map((random) => Buffer.from(random)),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(kinds, bytes, (kind, payload) => {
       const result = decodeMessage(kind, payload);
       if (result.kind === 'broken') return;

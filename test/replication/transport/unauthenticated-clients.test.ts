@@ -155,7 +155,7 @@ test('TLS-01 plaintext input closes the connection without application data', ()
       const socket = connectPlain(node.transport.port, '127.0.0.1');
       const response: Buffer[] = [];
       let closed = false;
-      socket.on('data', (bytes) => response.push(bytes));
+      socket.on('data', (bytes: Buffer) => response.push(bytes));
       socket.on('error', () => undefined);
       socket.on('close', () => {
         closed = true;
@@ -243,7 +243,7 @@ test('TLS-01 a server without TLS is rejected', async () => {
   const delivered: Buffer[] = [];
   const server = createPlain((socket) => {
     socket.on('error', () => undefined);
-    socket.once('data', (bytes) => {
+    socket.once('data', (bytes: Buffer) => {
       delivered.push(bytes);
       socket.write('HTTP/1.1 400 Bad Request\r\n\r\n');
     });

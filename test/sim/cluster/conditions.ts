@@ -8,15 +8,7 @@ import { criticalBytes, lowBytes } from './volume.ts';
 import type { World } from './world.ts';
 
 export type Condition =
-  | 'fit'
-  | 'low'
-  | 'full'
-  | 'behind'
-  | 'resigned'
-  | 'broken'
-  | 'stopping'
-  | 'paused'
-  | 'down';
+  'fit' | 'low' | 'full' | 'behind' | 'resigned' | 'broken' | 'stopping' | 'paused' | 'down';
 
 /** A disk that has been below a level counts as such until it is this far above. */
 const hysteresis = 1.05;

@@ -8,6 +8,7 @@ The exceptions, constructors, adapters and converters are those of `sqlite3` its
 catches `sqlite3.IntegrityError` or calls `sqlite3.register_adapter` works unchanged.
 """
 
+from sqlite3 import LEGACY_TRANSACTION_CONTROL
 from sqlite3.dbapi2 import (
     PARSE_COLNAMES,
     PARSE_DECLTYPES,
@@ -36,7 +37,7 @@ from sqlite3.dbapi2 import (
 )
 
 from .connection import Connection, connect
-from .cursor import LEGACY_TRANSACTION_CONTROL, Cursor, Row
+from .cursor import Cursor, Row
 from .errors import OutcomeUnknownError, ResultLostError, RetryableError
 
 apilevel = "2.0"

@@ -29,7 +29,7 @@ _ROLLBACK_SECONDS_MAX = 0.25
 
 
 class _Cursor(aiosqlite.Cursor):
-    async def __aenter__(self) -> "_Cursor":
+    async def __aenter__(self) -> _Cursor:
         return self
 
     async def close(self) -> None:

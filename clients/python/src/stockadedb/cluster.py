@@ -155,7 +155,7 @@ def _failure_from(result: Reply | Loss, url: str) -> _Failure:
     try:
         body = json.loads(result.body)
         return _Failure(body["code"], body["message"], body["applied"] != "no", body["retry"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         # A proxy may report a server's error after the server has run the request.
         message = f"{url} answered with status {result.status}, and not as a Stockade node does"
         is_temporary = result.status >= 500 or result.status == 408

@@ -1,25 +1,22 @@
 """The connection of DB-API 2.0."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import sqlite3
 import threading
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, ParamSpec
+from sqlite3 import LEGACY_TRANSACTION_CONTROL
+from typing import TYPE_CHECKING, Any
 
 from .cluster import Cluster
 from .conversion import Converter
 from .credentials import Credentials, Login, Path
-from .cursor import LEGACY_TRANSACTION_CONTROL, Cursor
+from .cursor import Cursor
 from .errors import RetryableError, partly_applied
 from .functions import Registrations, Signature
 from .session import Session
 from .statement import Parameters, statement_from
-
-_Arguments = ParamSpec("_Arguments")
 
 _DEFAULT_TIMEOUT_SECONDS = 120
 
@@ -42,7 +39,7 @@ class Connection:
         timeout: the deadline of each request in seconds, with all its waits and repeats. No request
             could meet 0, which `sqlite3` accepts, so that means the default.
         isolation_level: None turns implicit transactions off.
-        autocommit: as in Python 3.12. With False, even a read makes other writes wait until the
+        autocommit: as in `sqlite3`. With False, even a read makes other writes wait until the
             next commit or rollback.
         foreign_keys: the first value of `PRAGMA foreign_keys`. By default the keys are on, but
             a REPLACE that could delete or change child rows fails.
@@ -320,11 +317,13 @@ def url_list_from(urls: str | Sequence[str]) -> Sequence[str]:
     return urls.replace(",", " ").split() if isinstance(urls, str) else urls
 
 
-def _with_factory(default: Callable[_Arguments, Connection]) -> Callable[_Arguments, Connection]:
+def _with_factory[**Arguments](
+    default: Callable[Arguments, Connection],
+) -> Callable[Arguments, Connection]:
     """Gives `connect` the signature and the documentation of `Connection`."""
 
     @functools.wraps(default, assigned=["__doc__"], updated=[])
-    def connect(*arguments: _Arguments.args, **options: _Arguments.kwargs) -> Connection:
+    def connect(*arguments: Arguments.args, **options: Arguments.kwargs) -> Connection:
         factory: Any = arguments[5] if len(arguments) > 5 else options.get("factory")
         connection: Connection = (factory or default)(*arguments, **options)
         return connection

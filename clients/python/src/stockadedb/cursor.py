@@ -1,12 +1,11 @@
 """The cursor of DB-API 2.0, with the implicit transactions and the counters of `sqlite3`."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import sqlite3
 import string
 from collections.abc import Iterable, Iterator, Sequence
+from sqlite3 import LEGACY_TRANSACTION_CONTROL
 from typing import TYPE_CHECKING, Any
 
 from .conversion import Converter, column_converter, column_name, convert_row
@@ -17,9 +16,6 @@ from .statement import Parameters, Statement, split_script, statement_from
 
 if TYPE_CHECKING:
     from .connection import Connection
-
-#: The default of `Connection.autocommit`. `sqlite3` has this constant only since Python 3.12.
-LEGACY_TRANSACTION_CONTROL = -1
 
 _ASCII_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
 

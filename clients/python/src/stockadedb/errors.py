@@ -35,18 +35,6 @@ _CLASSES: dict[str, type[sqlite3.Error]] = {
 }
 
 
-#: SQLite's result codes in the order of their numbers, for which Python 3.10 has no constants.
-_PRIMARY_NAMES = """OK ERROR INTERNAL PERM ABORT BUSY LOCKED NOMEM READONLY INTERRUPT IOERR CORRUPT
-    NOTFOUND FULL CANTOPEN PROTOCOL EMPTY SCHEMA TOOBIG CONSTRAINT MISMATCH MISUSE NOLFS AUTH FORMAT
-    RANGE NOTADB"""
-_CONSTRAINT_NAMES = """CHECK COMMITHOOK FOREIGNKEY FUNCTION NOTNULL PRIMARYKEY TRIGGER UNIQUE VTAB
-    ROWID PINNED DATATYPE"""
-_NUMBERS = {f"SQLITE_{name}": number for number, name in enumerate(_PRIMARY_NAMES.split())} | {
-    f"SQLITE_CONSTRAINT_{name}": 19 + 256 * number
-    for number, name in enumerate(_CONSTRAINT_NAMES.split(), 1)
-}
-
-
 def error_from(code: str, message: str, extended_code: str | None = None) -> sqlite3.Error:
     """Returns the exception that `sqlite3` would raise.
 
@@ -56,7 +44,7 @@ def error_from(code: str, message: str, extended_code: str | None = None) -> sql
     error = _CLASSES.get(code, sqlite3.OperationalError)(message)
     name = extended_code or code
     error.sqlite_errorname = name
-    error.sqlite_errorcode = _NUMBERS.get(name) or getattr(sqlite3, name, _NUMBERS.get(code, 1))
+    error.sqlite_errorcode = getattr(sqlite3, name, getattr(sqlite3, code, sqlite3.SQLITE_ERROR))
     return error
 
 

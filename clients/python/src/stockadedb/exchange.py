@@ -15,13 +15,10 @@ import time
 from collections.abc import Callable
 from concurrent.futures import Future, wait
 from dataclasses import dataclass
-from typing import TypeVar
 
 import httptools
 
 from .process import Stopwatch, process_identity
-
-T = TypeVar("T")
 
 #: Far below the time after which a NAT, a load balancer or a node forgets a connection.
 _IDLE_SECONDS_MAX = 4
@@ -55,7 +52,7 @@ class Loss:
     is_tls_failure: bool = False
 
 
-def in_thread(work: Callable[[], T]) -> Future[T]:
+def in_thread[T](work: Callable[[], T]) -> Future[T]:
     """An executor would keep the interpreter from exiting while a node hangs."""
     future: Future[T] = Future()
 

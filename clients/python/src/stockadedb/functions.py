@@ -49,7 +49,7 @@ class Signature(NamedTuple):
     name: str
     argument_count: int = ANY_COUNT
 
-    def matches(self, other: "Signature") -> bool:
+    def matches(self, other: Signature) -> bool:
         counts = self.argument_count, other.argument_count
         return self[:2] == other[:2] and (min(counts) < 0 or counts[0] == counts[1])
 

@@ -1,10 +1,9 @@
 """The messages of libSQL's protocol, as far as this module uses them.
 
-docs/reference/libsql.md has Stockade's additions. Python 3.10 has no `NotRequired`, so a message
-with optional keys has a base class for the others.
+docs/reference/libsql.md has Stockade's additions.
 """
 
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal, NotRequired, TypedDict
 
 
 class NullValue(TypedDict):
@@ -30,12 +29,9 @@ class BlobValue(TypedDict):
 Value = NullValue | TextValue | FloatValue | BlobValue
 
 
-class _Text(TypedDict):
+class Stmt(TypedDict):
     sql: str
-
-
-class Stmt(_Text, total=False):
-    args: list[Value]
+    args: NotRequired[list[Value]]
 
 
 class StoredStmt(TypedDict):
@@ -93,22 +89,16 @@ class PlainRequest(TypedDict):
 Request = RunBatch | Execute | Describe | StoreSql | CloseSql | PlainRequest
 
 
-class _Pipeline(TypedDict):
+class Pipeline(TypedDict):
     baton: str | None
     requests: list[Request]
+    guard_replace: NotRequired[bool]
 
 
-class Pipeline(_Pipeline, total=False):
-    guard_replace: bool
-
-
-class _Error(TypedDict):
+class Error(TypedDict):
     code: str
     message: str
-
-
-class Error(_Error, total=False):
-    extended_code: str
+    extended_code: NotRequired[str]
 
 
 class Column(TypedDict):

@@ -77,7 +77,7 @@ class Statement:
         return self.verb in ("CREATE", "ALTER", "DROP")
 
     @property
-    def stored_query(self) -> "Statement | None":
+    def stored_query(self) -> Statement | None:
         """The query of CREATE TABLE ... AS."""
         if self.verb == "CREATE" and "TABLE" in self.words[1:3]:
             for token in TOKEN.finditer(self.text):

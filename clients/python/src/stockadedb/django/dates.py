@@ -6,14 +6,12 @@ date functions know only milliseconds, so they get whole seconds, and the fracti
 
 import sqlite3
 from collections.abc import Callable, Mapping
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 from django.db.backends.utils import split_tzname_delta
 
 from .refusal import refusing_sql
 from .zones import offset_at_local_time, offset_at_utc
-
-T = TypeVar("T")
 
 #: An argument whose value must be known before the statement runs. Any other is SQL.
 Constant = Annotated[str | None, "constant"]
@@ -46,7 +44,7 @@ _DATE_TRUNCATIONS = {
 _TIME_FORMATS = {"hour": "%H:00:00", "minute": "%H:%M:00", "second": "%H:%M:%S"}
 
 
-def _choose(choices: Mapping[str, T], unit: str | None) -> T:
+def _choose[T](choices: Mapping[str, T], unit: str | None) -> T:
     if unit is None or unit not in choices:
         raise sqlite3.OperationalError(f"Unsupported lookup type: {unit!r}")
     return choices[unit]

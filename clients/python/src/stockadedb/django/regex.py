@@ -15,7 +15,7 @@ from typing import Any
 
 from .refusal import not_supported
 
-_parser = importlib.import_module("re._parser" if sys.version_info >= (3, 11) else "sre_parse")
+_parser = importlib.import_module("re._parser")
 
 #: RE2's limit.
 _REPEATS_MAX = 1000

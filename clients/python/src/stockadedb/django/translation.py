@@ -10,7 +10,7 @@ import itertools
 import re
 import sqlite3
 from collections.abc import Mapping, Sequence
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any
 
 from ..statement import TOKEN, Parameters
@@ -75,7 +75,7 @@ class _Translation:
         self._words = [token.upper() for token in self._tokens]
         self._is_ddl = self._word(0) in ("CREATE", "ALTER")
         #: For `Now`. On the server, the time stands still during a transaction.
-        self._now = datetime.now(timezone.utc).strftime("%Y-%m-%d %H:%M:%S.%f")[:-3]
+        self._now = datetime.now(UTC).strftime("%Y-%m-%d %H:%M:%S.%f")[:-3]
 
     def result(self) -> tuple[str, Parameters]:
         sql = self._text(0, len(self._tokens))

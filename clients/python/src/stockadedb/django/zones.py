@@ -10,7 +10,7 @@ import functools
 import itertools
 import zoneinfo
 from collections.abc import Callable, Sequence
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 
 from .refusal import not_supported
@@ -66,7 +66,7 @@ def _template(name: str, *, is_local: bool) -> str:
     if name == "UTC":
         return "0"
     zone = zoneinfo.ZoneInfo(name)
-    epoch = _EPOCH.replace(tzinfo=zone if is_local else timezone.utc)
+    epoch = _EPOCH.replace(tzinfo=zone if is_local else UTC)
 
     def offset_at(time: int) -> int:
         offset = (epoch + timedelta(0, time)).astimezone(zone).utcoffset()

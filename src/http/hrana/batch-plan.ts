@@ -98,6 +98,22 @@ const transactionAt = (steps: readonly BoundStep[], first: number): Plan | undef
   return undefined;
 };
 
+/**
+ * Whether a batch of that form ends its transaction before its own COMMIT. That would then fail,
+ * although the statements in between had committed one by one.
+ */
+export const endsItsTransactionEarly = (steps: readonly BoundStep[]): boolean => {
+  const commit = steps.findLastIndex(
+    (step, at) => sqlOf(step)?.kind === 'commit' && isRollbackUnlessSuccessOf(at, steps[at + 1]),
+  );
+  for (let at = commit - 1; at >= 0 && requiresSuccessOf(at, steps[at + 1]?.condition); at--) {
+    const kind = sqlOf(steps[at])?.kind;
+    if (kind === 'begin') return false;
+    if (kind === 'commit' || kind === 'rollback') return true;
+  }
+  return false;
+};
+
 const isRollbackUnlessSuccessOf = (commitStep: number, step: BoundStep | undefined): boolean =>
   sqlOf(step)?.kind === 'rollback' &&
   step?.condition?.type === 'not' &&

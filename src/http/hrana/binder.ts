@@ -10,7 +10,7 @@ import {
   parameterNames,
   splitSql,
 } from '#service/sql-text.ts';
-import { type BoundStep, sqlOf } from './batch-plan.ts';
+import { type BoundStep, endsItsTransactionEarly, sqlOf } from './batch-plan.ts';
 import { disablesForeignKeys, refuseUnusedSetting } from './closing.ts';
 import type { DataClient } from './data-client.ts';
 import { type BatchStep, Failure, type HranaStatement, type SqlSource } from './messages.ts';
@@ -19,6 +19,10 @@ import type { Stream } from './stream.ts';
 const manyStatements = new Failure(
   'SQL_MANY_STATEMENTS',
   'The SQL text has more than one statement; use batch() or executeMultiple()',
+);
+const endedEarly = new Failure(
+  'TRANSACTION_CLOSED',
+  'A COMMIT or ROLLBACK among the statements would end the transaction of the batch, so nothing was run; remove it',
 );
 const tooManyStatements = new Failure(
   'BODY_TOO_LARGE',
@@ -70,6 +74,7 @@ export class Binder {
       if (pace.isDue(1 + estimatedTokens + statement.namedArgs.length)) yield;
       if (this.#tooLarge !== undefined) return this.#tooLarge;
     }
+    if (endsItsTransactionEarly(steps)) return this.#client.counted(endedEarly, 'bad_request');
     // A denied `PRAGMA foreign_keys=OFF` fails the whole batch. If only its own step failed, a
     // migration would continue with foreign keys on, and its deletes would cascade.
     const needsForeignKeysOff = steps.some((step) => disablesForeignKeys(sqlOf(step)));

@@ -16,7 +16,7 @@ import {
   LibsqlError,
   type ResultSet,
 } from '../../../clients/javascript/src/index.ts';
-import { countSocketCallsAt, load, optionsOf } from './support.ts';
+import { countSocketCallsAt, functions, load, optionsOf } from './support.ts';
 
 let cluster: Cluster;
 
@@ -249,6 +249,18 @@ test('nothing runs after a ROLLBACK in a batch', async () => {
   for (const target of [db, await db.transaction()])
     await assert.rejects(target.batch(batch), { code: 'TRANSACTION_CLOSED' });
   assert.deepEqual(await cluster.query(0, 'SELECT count(*) FROM undone'), [[0]]);
+});
+
+test('a batch that ends its own transaction runs nothing, unless it begins another', async () => {
+  await cluster.execute(0, ['CREATE TABLE ended (a)']);
+  const insert = 'INSERT INTO ended VALUES (1)';
+  const stock = functions.connection(optionsOf(cluster));
+  for (const db of [stock, createClient(optionsOf(cluster))])
+    for (const end of ['COMMIT', 'END', 'ROLLBACK'])
+      for (const rest of [[], [insert]])
+        await assert.rejects(db.batch([insert, end, ...rest]), { code: 'TRANSACTION_CLOSED' });
+  await stock.batch([insert, 'ROLLBACK', 'BEGIN', 'INSERT INTO ended VALUES (2)']);
+  assert.deepEqual(await cluster.query(0, 'SELECT a FROM ended'), [[2]]);
 });
 
 test('calls on a transaction run in order without being awaited, with the arguments that they had', async () => {

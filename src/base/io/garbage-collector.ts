@@ -250,6 +250,10 @@ export const collectRegularly = (intervalMs = 30_000): void => {
 export const disablePretenuring = (): void =>
   setFlagsFromString('--no-allocation-site-pretenuring');
 
+/** For a command that streams a file. V8 would grow the young generation to 64 MiB. */
+export const keepYoungGenerationSmall = (): void =>
+  setFlagsFromString('--semi-space-growth-factor=1');
+
 /** Delays the flag change until startup has loaded its modules. */
 const startupMs = 4000;
 

@@ -3,6 +3,7 @@
 
 import { CodedError, messageOf } from '#base/errors.ts';
 import { openStream } from '#base/io/file-streams.ts';
+import { countBulk, keepYoungGenerationSmall } from '#base/io/garbage-collector.ts';
 import { atOnce } from '#base/sliced.ts';
 import { type DecodingFault, textOfStream } from '#base/text/decode.ts';
 import { hiddenLinesReason, hidesLines } from '#db/sql/line-ends.ts';
@@ -43,6 +44,7 @@ export async function* readInputFile(
  * @throws CodedError `bad_request` for a line that is not text, or that hides others
  */
 export async function* readScriptLines(chunks: AsyncIterable<Buffer>): AsyncGenerator<string> {
+  keepYoungGenerationSmall();
   let unfinished = '';
   let isFirst = true;
   const check = (line: string): void => {
@@ -50,6 +52,7 @@ export async function* readScriptLines(chunks: AsyncIterable<Buffer>): AsyncGene
     isFirst = false;
   };
   for await (const text of textOfStream(chunks, scriptFault)) {
+    countBulk(text.length);
     const [first = '', ...others] = text.split('\n');
     const lines = [unfinished + first, ...others];
     unfinished = lines.pop() ?? '';

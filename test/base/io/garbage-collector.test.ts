@@ -102,6 +102,20 @@ test('after many requests have waited at once, new ones still start in the young
   assert.equal(outputOf(script, '--max-semi-space-size=1'), 'true\n');
 });
 
+test('a young generation that is kept small does not grow with its survivors', () => {
+  const bytesAfter = (setup: string) =>
+    Number(
+      outputOf(`
+        import { getHeapSpaceStatistics } from 'node:v8';
+        import { keepYoungGenerationSmall } from '#base/io/garbage-collector.ts';
+        ${setup};
+        globalThis.kept = Array.from({ length: 2e6 }, (_, at) => ({ at }));
+        const young = getHeapSpaceStatistics().find((space) => space.space_name === 'new_space');
+        console.log(young.space_size);`),
+    );
+  assert.ok(bytesAfter('keepYoungGenerationSmall()') <= bytesAfter('') / 2);
+});
+
 test('V8 still has the flag of setHeapGrowth, which would only print a warning without it', () => {
   assert.match(outputOf('', '--v8-options'), /^ +--heap-growing-percent /m);
 });

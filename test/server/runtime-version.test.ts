@@ -23,10 +23,10 @@ test('the lock file has the pinned runtime and the native packages of each platf
 test("a Node.js older than its platform's pin is refused, and a newer one gets a warning", () => {
   for (const [platform, pinned] of Object.entries(pinnedRuntimes)) {
     assert.equal(checkRuntime(pinned, platform), undefined);
-    for (const older of ['22.99.0', '24.9.0', '24.11.1']) {
+    for (const older of ['24.99.0', '26.2.0', '26.9.1']) {
       assert.throws(() => checkRuntime(older, platform), { code: 'config_invalid' });
     }
-    for (const newer of [`${pinned}1`, '24.100.0', '26.0.0']) {
+    for (const newer of [`${pinned}1`, '26.100.0', '28.0.0']) {
       assert.match(checkRuntime(newer, platform) ?? '', /is newer than the pinned/);
     }
   }

@@ -1,10 +1,8 @@
-// Stockade and rqlite behind one interface, with the tables of the workloads. Both use TLS and
-// passwords.
+// Clusters with TLS, passwords and the tables of the workloads.
 import assert from 'node:assert/strict';
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
-import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { type ChildProcess, spawn } from 'node:child_process';
+import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { Agent } from 'node:https';
-import { join } from 'node:path';
 import { systemFiles } from '#base/io/file-system.ts';
 import { cryptoRandom } from '#base/io/random.ts';
 import { upLayout } from '#cli/up/layout.ts';
@@ -34,11 +32,11 @@ export interface BenchCluster {
   readonly execute: (statements: readonly unknown[], path?: string) => Promise<void>;
   /** Returns the leader's response. */
   readonly get: (path: string) => Promise<string>;
-  /** Waits for the followers, whose work would slow the next measurement. Not for rqlite. */
+  /** Waits for the followers, whose work would slow the next measurement. */
   readonly settle: () => Promise<unknown>;
 }
 
-/** The other programs that were started, such as clients and rqlite. */
+/** The other programs that were started, such as clients and HAProxy. */
 export const servers: ChildProcess[] = [];
 const clusters: Cluster[] = [];
 
@@ -100,7 +98,7 @@ const prepare = async (
 
 /**
  * @param program the bundled main program of `stockade`
- * @param archive whether to archive the writes, which rqlite cannot, and to keep running drills
+ * @param archive whether to archive the writes, and to keep running drills
  */
 export const startStockade = async (
   program: string,
@@ -152,39 +150,4 @@ const startUp = async (program: string, place: Place, options: readonly string[]
 const prepareStockade = ({ portBase, password, file }: Cluster) => {
   const pids = file.nodes.map(({ pid }) => pid);
   return prepare(portBase, file.ca, password, pids);
-};
-
-export const startRqlite = async (program: string, directory: string): Promise<BenchCluster> => {
-  const portBase = await freePortBase(3);
-  const password = crypto.randomUUID();
-  const certificate = join(directory, 'node.crt');
-  const key = join(directory, 'node.key');
-  const auth = join(directory, 'auth.json');
-  mkdirSync(directory);
-  writeFileSync(auth, JSON.stringify([{ username: 'admin', password, perms: ['all'] }]));
-  const request =
-    'req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=rqlite -addext subjectAltName=IP:127.0.0.1';
-  execFileSync('openssl', [...request.split(' '), '-keyout', key, '-out', certificate], {
-    stdio: 'ignore',
-  });
-  const ports = [portBase, portBase + 10, portBase + 20];
-  const pids = ports.map((port) =>
-    startServer(program, [
-      `-http-addr=127.0.0.1:${port}`,
-      `-raft-addr=127.0.0.1:${port + 1}`,
-      `-http-cert=${certificate}`,
-      `-http-key=${key}`,
-      `-node-cert=${certificate}`,
-      `-node-key=${key}`,
-      `-node-ca-cert=${certificate}`,
-      '-node-verify-client',
-      '-node-verify-server-name=127.0.0.1',
-      `-auth=${auth}`,
-      '-join-as=admin',
-      '-bootstrap-expect=3',
-      `-join=${ports.map((other) => `127.0.0.1:${other + 1}`).join()}`,
-      join(directory, `${port}`),
-    ]),
-  );
-  return prepare(portBase, certificate, password, pids);
 };

@@ -1,7 +1,7 @@
 // Measures local clusters and prints Markdown tables. Linux only. See docs/performance.md.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -24,9 +24,8 @@ import {
   type Subject,
   stockadeSubject,
 } from './application.ts';
-import { type Bar, chartOf } from './chart.ts';
 import { type ClientOptions, compareClients, type Deployment } from './clients.ts';
-import { type BenchCluster, startRqlite, startStockade, stopServers } from './clusters.ts';
+import { type BenchCluster, startStockade, stopServers } from './clusters.ts';
 import { type ImportOptions, imports } from './imports.ts';
 import { migrations } from './migrations.ts';
 import { copyWithProbe, type ProbeOptions, takeReports } from './probe.ts';
@@ -40,9 +39,7 @@ import { distinctTexts, documents, guardedWorkloads, variants, workloads } from 
 import { alternate, runWrk, sendAtLeast, warmUp, warmUpRequests } from './wrk.ts';
 
 interface Options {
-  readonly rqlited?: string;
   readonly commit?: string;
-  readonly chart?: string;
   readonly idle: number;
   readonly warmUp: number;
   readonly seconds: number;
@@ -107,7 +104,6 @@ const idleCpuPercent = async ({ pids }: BenchCluster): Promise<number> => {
 };
 
 const compareServers = (clusters: readonly BenchCluster[], options: Options): void => {
-  const bars: Bar[] = [];
   printHeadings(
     'Workload',
     'Clients',
@@ -132,11 +128,8 @@ const compareServers = (clusters: readonly BenchCluster[], options: Options): vo
     const cost = [own.cpu, ratioOf('cpu'), own.switches.toFixed(1), ratioOf('switches')];
     printRow(name, clients, ...speed, ...cost);
     const label = `${name}, ${clients} ${clients === 1 ? 'client' : 'clients'}`;
-    if (other === undefined) continue;
-    bars.push({ label, ratio: own.rate / other.rate });
-    checkRatio(label, own.rate / other.rate);
+    if (other !== undefined) checkRatio(label, own.rate / other.rate);
   }
-  if (options.chart !== undefined) writeFileSync(options.chart, chartOf(bars));
 };
 
 const compareVariants = (stockade: BenchCluster, options: Options): void => {
@@ -154,9 +147,6 @@ const compareVariants = (stockade: BenchCluster, options: Options): void => {
 const throughput = async (options: Options): Promise<void> => {
   const stockade = await start(3);
   const clusters = [stockade];
-  if (options.rqlited !== undefined) {
-    clusters.push(await startRqlite(options.rqlited, join(directory, 'rqlite')));
-  }
   if (options.commit !== undefined)
     clusters.push(await start(3, buildOfCommit(options.commit), 'other'));
   await delay(options.idle * 1000);
@@ -172,7 +162,7 @@ const throughput = async (options: Options): Promise<void> => {
     'Memory after load, MiB': clusters.map(memoryPerNode),
     'CPU when idle, % of a core': await Promise.all(clusters.map(idleCpuPercent)),
   };
-  printHeadings('Per node', 'Stockade', options.commit ?? 'rqlite', 'Ratio');
+  printHeadings('Per node', 'Stockade', options.commit ?? '-', 'Ratio');
   for (const [name, [own = 0, other]] of Object.entries(resources)) {
     printRow(name, own.toFixed(1), other?.toFixed(1) ?? '-', ratio(own, other));
   }
@@ -421,9 +411,7 @@ program
 program
   .command('throughput', { isDefault: true })
   .description('throughput, latency, CPU time and memory of three nodes')
-  .option('--rqlited <path>', 'compare with this rqlite server')
-  .addOption(new Option('--commit <commit>', 'compare with this commit').conflicts('rqlited'))
-  .option('--chart <file>', 'draw the comparison as SVG')
+  .option('--commit <commit>', 'compare with this commit')
   .option('--seconds <n>', 'length of each run', Number, 3)
   .option('--warm-up <requests>', 'sent before the first run', Number, warmUpRequests)
   .option('--idle <seconds>', 'pause before idle memory is measured', Number, 0)

@@ -75,7 +75,7 @@ const bulkInsert: Request = ['/db/execute?transaction', bulk];
 
 export const warmUpWorkload = workload('warm-up', 64, read, insert, read, update);
 
-/** The workloads that both Stockade and rqlite serve. */
+/** The workloads of rqlite's API. */
 export const workloads: readonly Workload[] = [
   literalRead,
   literalUpdate,

@@ -71,7 +71,11 @@ def observe(connection, call):
             connection.execute(call)
             seen = None
         else:
-            count = connection.executemany(call[0], iter(call[1])).rowcount
+            sql, rows = call
+            # With this clause, `sqlite3` raises InterfaceError in place of a row's own error.
+            if isinstance(connection, sqlite3.Connection):
+                sql = sql.removesuffix(" RETURNING id")
+            count = connection.executemany(sql, iter(rows)).rowcount
             # The versions of `sqlite3` disagree about these.
             seen = None if "RETURNING" in call[0] or "WITH" in call[0] else count
     except (sqlite3.Error, OverflowError) as error:

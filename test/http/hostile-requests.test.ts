@@ -19,17 +19,23 @@ const credentials = `Authorization: ${basic('admin', testPassword)}\r\n`;
 
 const inFlight = 'stockade_http_requests_in_flight';
 
-/** Sends bytes on a new connection. Returns what arrives until it closes or stays silent. */
+/**
+ * Sends bytes on a new connection, each piece of a list in a TLS record of its own. Returns what
+ * arrives until it closes or stays silent.
+ */
 const exchange = (
   apiServer: TestApiServer,
-  bytes: string | Buffer,
+  bytes: string | Buffer | string[],
   silentMs = timeoutMs,
 ): Promise<string> =>
   new Promise((resolve, reject) => {
     const { port, certificate } = apiServer;
-    const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca }, () => {
-      socket.write(bytes);
-    });
+    const socket = connect({ host: '127.0.0.1', port, ca: certificate.ca }, () => writeNext());
+    const pieces = [bytes].flat().values();
+    const writeNext = (error?: Error | null): void => {
+      const { value } = pieces.next();
+      if (value !== undefined && !error) socket.write(value, writeNext);
+    };
     let text = '';
     const finish = (): void => {
       socket.destroy();
@@ -286,11 +292,15 @@ test('bodies that one user announces but never sends do not block others', async
 test('a body of thousands of one-byte chunks is refused early, and a short one is read', async (context) => {
   const apiServer = await setUp(context);
   const head = `POST /db/query HTTP/1.1\r\nHost: a\r\n${credentials}Transfer-Encoding: chunked\r\n\r\n`;
-  const inOneByteChunks = (text: string): string =>
-    `${text.replaceAll(/./g, (one) => `1\r\n${one}\r\n`)}0\r\n\r\n`;
-  const short = await exchange(apiServer, `${head}${inOneByteChunks('["SELECT 7"]'.padEnd(900))}`);
-  assert.match(short, /"values":\[\[7\]\]/);
-  const refused = await exchange(apiServer, `${head}${inOneByteChunks('['.repeat(20_000))}`);
+  const inOneByteChunks = (length: number): string[] => [
+    head,
+    ...Array.from('["SELECT 7"]'.padEnd(length), (one) => `1\r\n${one}\r\n`),
+    '0\r\n\r\n',
+  ];
+  // Node.js joins the chunks of one TLS record, so those count as one.
+  for (const accepted of [inOneByteChunks(900), inOneByteChunks(20_000).join('')])
+    assert.match(await exchange(apiServer, accepted), /"values":\[\[7\]\]/);
+  const refused = await exchange(apiServer, inOneByteChunks(20_000));
   assert.match(refused, /^HTTP\/1\.1 400 .*The body comes in chunks of a few bytes/s);
   await assertStillServing(apiServer);
   assert.deepEqual(apiServer.faults, []);

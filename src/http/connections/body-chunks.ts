@@ -1,5 +1,5 @@
 // Makes a request body take memory by its size, however finely the client divides it. Node creates
-// a buffer of about 200 bytes for each chunk of a body, and for each TLS record in a chunk.
+// a buffer of about 200 bytes for each TLS record of a body, whose chunks it joins.
 import { IncomingMessage } from 'node:http';
 import { chunkBytesMin, smallChunkAllowance } from '#http/limits.ts';
 import { rejectConnection } from '#http/plugins/errors.ts';
@@ -11,7 +11,7 @@ const blockBytes = 2048;
 
 const tinyChunksMessage = 'The body comes in chunks of a few bytes: send larger ones';
 
-/** The class for the HTTP server's option `IncomingMessage`. Node passes each chunk to `push`. */
+/** The class for the HTTP server's option `IncomingMessage`. Node passes each buffer to `push`. */
 export const chunkJoiningRequest = (budgets: InputBudgets): typeof IncomingMessage =>
   class extends IncomingMessage {
     #chunkCount = 0;

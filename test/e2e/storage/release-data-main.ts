@@ -109,6 +109,9 @@ const writeEverything = async (round: string): Promise<void> => {
     `CREATE TABLE ${round} (a)`,
   ]);
   await cluster.request(0, '/db/execute', { body: '["INSERT INTO item (id) VALUES (1)"]' });
+  const failing = ['BEGIN', `INSERT INTO ${round} VALUES (0)`, 'INSERT INTO item (id) VALUES (1)'];
+  const body = JSON.stringify([...failing, `INSERT INTO ${round} VALUES (0)`, 'COMMIT']);
+  await cluster.request(0, '/db/execute', { body });
   const { id } = (await post('/db/transaction')) as { readonly id: string };
   await post(`/db/transaction/${id}`, `["INSERT INTO ${round} VALUES (1)"]`);
   await post(`/db/transaction/${id}/commit`);

@@ -39,18 +39,25 @@ const open = async (t: TestContext) => {
   return { port: api.port, server, accepted, dial, crowd, bytesRead };
 };
 
-for (const [who, bearer] of Object.entries({ 'without a login': '', 'of one user': token })) {
+// Each input costs about a quarter of its budget or more, and a turn may exceed that by two reads.
+for (const [who, bearer, framing, inputsMax] of [
+  ['without a login', '', 'pipelined chunks', 4],
+  ['of one user', token, 'pipelined requests', 7],
+] as const) {
   test(`DOS-22 connections ${who} share one budget in a turn, and addresses take turns`, async (t) => {
     const { server, dial, crowd, bytesRead } = await open(t);
     const [clients, other] = [await crowd(bearer), await dial(bearer)];
-    const input = framings['pipelined chunks'](bearer, 0);
+    const input = framings[framing](bearer, 0);
     const reached = new Set<Socket>();
     server.on('request', ({ socket }) => reached.add(socket));
     for (const { socket } of clients) socket.write(input);
     const status = other.status(requestHead('GET /readyz', ''));
     for (let before = bytesRead(); reached.size <= clients.length; before = bytesRead()) {
       await nextTurn();
-      assert.ok(bytesRead() - before < 4 * input.length, `${bytesRead() - before} bytes in a turn`);
+      assert.ok(
+        bytesRead() - before < inputsMax * input.length,
+        `${bytesRead() - before} bytes in a turn`,
+      );
     }
     assert.equal(await status, 200);
     const place = [...reached].findIndex(({ remoteAddress }) => remoteAddress === '127.0.0.1');

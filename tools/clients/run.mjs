@@ -54,9 +54,6 @@ const versions = {
   esbuild: '0.28.2',
 };
 
-/** dlt and libsql have no release for 3.15. */
-const basePython = 'python3.14';
-
 const flask = [
   'flask==3.1.3',
   'flask-sqlalchemy==3.1.1',
@@ -210,9 +207,21 @@ const checkWithRqliteHabits = async () => {
     outcomes[`${name} with compat.rqlite`] = await runCheck(name, check, withHabits);
 };
 
+/**
+ * Returns the Python of a new environment. `.python-version` lists these versions for pyenv.
+ *
+ * @param {string} name
+ * @param {'3.13' | '3.14'} version
+ */
+const createEnvironment = (name, version) => {
+  const path = join(directory, name);
+  spawnSync(`python${version}`, ['-m', 'venv', path], { cwd: here, stdio: 'inherit' });
+  return join(path, 'bin/python');
+};
+
 const checkPython = async () => {
-  const python = join(directory, 'venv/bin/python');
-  spawnSync(basePython, ['-m', 'venv', 'venv'], { cwd: directory, stdio: 'inherit' });
+  // The driver of sqlalchemy-libsql has no build for a later version.
+  const python = createEnvironment('venv', '3.13');
   /** @type {Command} */
   const pip = [python, '-m', 'pip', 'install', '-q'];
   /** @type {(name: string) => (url: URL) => Command} */
@@ -255,7 +264,8 @@ const checkPython = async () => {
 
 /** They have an environment of their own, because other clients need an older SQLAlchemy. */
 const checkPythonApplications = async () => {
-  const python = join(directory, 'applications/bin/python');
+  // dlt has no release for 3.15.
+  const python = createEnvironment('applications', '3.14');
   const common = [
     join(root, 'clients/python'),
     'sqlalchemy==2.1.11',
@@ -265,7 +275,6 @@ const checkPythonApplications = async () => {
     (/** @type {{ url: string }} */ { url }) => `host=${new URL(url).host}`,
   );
   const url = `stockade://:${token}@?${hosts.join('&')}&ca=${cluster.ca}`;
-  spawnSync(basePython, ['-m', 'venv', 'applications'], { cwd: directory, stdio: 'inherit' });
   for (const [name, packages] of applications) {
     await checkClient(
       name,
@@ -396,7 +405,7 @@ const checkOwnClient = async () => {
 
 try {
   const checks = {
-    [basePython]: checkPython,
+    python3: checkPython,
     go: checkGo,
     npm: () => checkJavaScript().then(checkOwnClient),
   };

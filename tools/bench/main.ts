@@ -43,6 +43,7 @@ interface Options {
   readonly idle: number;
   readonly warmUp: number;
   readonly seconds: number;
+  readonly rounds: number;
   readonly only: string;
 }
 
@@ -121,26 +122,29 @@ const compareServers = (clusters: readonly BenchCluster[], options: Options): vo
     const [own, other] = alternate(
       clusters.map((cluster) => [cluster, workload]),
       options.seconds,
+      options.rounds,
     );
     assert.ok(own);
     const ratioOf = (key: keyof typeof own): string => ratio(own[key], other?.[key]);
-    const speed = [own.rate, own.p99Ms.toFixed(1), ratioOf('rate'), ratioOf('p99Ms')];
+    const rateRatio = other === undefined ? '-' : own.ratio.toFixed(2);
+    const speed = [own.rate, own.p99Ms.toFixed(1), rateRatio, ratioOf('p99Ms')];
     const cost = [own.cpu, ratioOf('cpu'), own.switches.toFixed(1), ratioOf('switches')];
     printRow(name, clients, ...speed, ...cost);
     const label = `${name}, ${clients} ${clients === 1 ? 'client' : 'clients'}`;
-    if (other !== undefined) checkRatio(label, own.rate / other.rate);
+    if (other !== undefined) checkRatio(label, own.ratio);
   }
 };
 
 const compareVariants = (stockade: BenchCluster, options: Options): void => {
   printHeadings('Workload', 'Clients', 'Requests/s', 'Ratio to `/db/request` with parameters');
   for (const pair of variants.filter(([{ name }]) => name.match(options.only))) {
-    const [own, base] = alternate(
+    const [own] = alternate(
       pair.map((workload) => [stockade, workload]),
       options.seconds,
+      options.rounds,
     );
     assert.ok(own);
-    printRow(pair[0].name, pair[0].clients, own.rate, ratio(own.rate, base?.rate));
+    printRow(pair[0].name, pair[0].clients, own.rate, own.ratio.toFixed(2));
   }
 };
 
@@ -413,6 +417,7 @@ program
   .description('throughput, latency, CPU time and memory of three nodes')
   .option('--commit <commit>', 'compare with this commit')
   .option('--seconds <n>', 'length of each run', Number, 3)
+  .option('--rounds <n>', 'runs of each workload, of which the median counts', Number, 3)
   .option('--warm-up <requests>', 'sent before the first run', Number, warmUpRequests)
   .option('--idle <seconds>', 'pause before idle memory is measured', Number, 0)
   .option('--only <regex>', 'run the workloads whose names match', '')

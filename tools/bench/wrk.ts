@@ -4,6 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import type { BenchCluster } from './clusters.ts';
 import { countContextSwitches, cpuMicrosecondsOf } from './process-tree.ts';
+import { median } from './timing.ts';
 import { rows, type Workload, warmUpWorkload } from './workloads.ts';
 
 export interface Measurement {
@@ -98,18 +99,24 @@ export const warmUp = (
     sendAtLeast(cluster, { ...warmUpWorkload, throughFollower: true }, requests);
 };
 
-/** Warms up each subject, measures them in turn three times, and returns each one's median run. */
+/**
+ * Warms up each subject, measures them in turn, and returns each one's median run. `ratio` is the
+ * median of its rate relative to the last subject's in the same round, because machines drift.
+ */
 export const alternate = (
   subjects: readonly (readonly [BenchCluster, Workload])[],
   seconds: number,
-): readonly Measurement[] => {
-  const round = () => subjects.map((subject) => runWrk(...subject, seconds));
+  rounds = 3,
+): readonly (Measurement & { readonly ratio: number })[] => {
+  const cells = subjects.map((subject) => ({ subject, runs: [] as Measurement[] }));
   for (const subject of subjects) runWrk(...subject, 1);
-  const rounds = [round(), round(), round()];
-  return subjects.flatMap((_, at) =>
-    rounds
-      .flatMap((results) => results[at] ?? [])
-      .sort((a, b) => a.rate - b.rate)
-      .slice(1, 2),
-  );
+  // A run pays for what the previous one left, such as a checkpoint, so the order alternates.
+  for (let round = 0; round < rounds; round++)
+    for (const { subject, runs } of round % 2 === 0 ? cells : cells.toReversed())
+      runs.push(runWrk(...subject, seconds));
+  const lastRuns = cells.at(-1)?.runs ?? [];
+  return cells.map(({ runs }) => ({
+    ...(runs.toSorted((a, b) => a.rate - b.rate)[rounds >> 1] ?? assert.fail()),
+    ratio: median(runs.map(({ rate }, round) => rate / (lastRuns[round]?.rate ?? Number.NaN))),
+  }));
 };

@@ -10,7 +10,6 @@ import {
   localBalancerConfig,
 } from '#test/e2e/support/balancer-config.ts';
 import { type BenchCluster, servers, startEdited, startServer } from './clusters.ts';
-import { median } from './timing.ts';
 import { TpcbClient, type TpcbJob } from './tpcb.ts';
 import { insert } from './workloads.ts';
 import { runWrk } from './wrk.ts';
@@ -175,10 +174,6 @@ const runOnce = async (phase: string, subject: Subject, row: Row, seconds: numbe
 
 /** The rate of each round, per second. Empty if the subject lacks the workload. */
 export type Rates = readonly number[];
-
-/** The median of the rounds' ratios. Within a round, a machine's speed drifts least. */
-export const medianRatio = (own: Rates, other: Rates): number =>
-  median(own.map((rate, round) => rate / (other[round] ?? Number.NaN)));
 
 /** The rates of each row, in the order of `subjects`. Shows every run on standard error. */
 export const measureRows = async (

@@ -8,10 +8,10 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { installPython, python, run } from '#test/clients/python/python.ts';
 import { clients, installWithPrisma } from '#test/orms/install.ts';
-import { type Build, medianRatio } from './application.ts';
+import type { Build } from './application.ts';
 import { type BenchCluster, servers } from './clusters.ts';
 import { cpuMicrosecondsByKind, cpuMicrosecondsOf } from './process-tree.ts';
-import { median } from './timing.ts';
+import { median, medianRatio } from './timing.ts';
 
 export interface ClientOptions {
   readonly seconds: number;

@@ -16,7 +16,6 @@ import {
   type Build,
   baseRow,
   measureRows,
-  medianRatio,
   needsHaproxy,
   postgresSubject,
   type Rates,
@@ -31,7 +30,7 @@ import { migrations } from './migrations.ts';
 import { copyWithProbe, type ProbeOptions, takeReports } from './probe.ts';
 import { cpuMicrosecondsOf, memoryMiBOf, processKinds } from './process-tree.ts';
 import { createDatabase, measureRecovery, type RecoveryCost } from './recovery.ts';
-import { median } from './timing.ts';
+import { median, medianRatio } from './timing.ts';
 import { addUsers } from './users.ts';
 import { measureVectors } from './vectors.ts';
 import { columnsInTransaction, loads, schemaChanges, transactions } from './waits.ts';

@@ -8,3 +8,7 @@ export const elapsedMs = async (work: () => unknown): Promise<number> => {
 
 export const median = (values: readonly number[]): number =>
   values.toSorted((left, right) => left - right)[Math.floor(values.length / 2)] ?? 0;
+
+/** The median of the rounds' ratios. Within a round, a machine's speed drifts least. */
+export const medianRatio = (own: readonly number[], other: readonly number[]): number =>
+  median(own.map((rate, round) => rate / (other[round] ?? Number.NaN)));

@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import type { BenchCluster } from './clusters.ts';
 import { countContextSwitches, cpuMicrosecondsOf } from './process-tree.ts';
-import { median } from './timing.ts';
+import { medianRatio } from './timing.ts';
 import { rows, type Workload, warmUpWorkload } from './workloads.ts';
 
 export interface Measurement {
@@ -114,9 +114,9 @@ export const alternate = (
   for (let round = 0; round < rounds; round++)
     for (const { subject, runs } of round % 2 === 0 ? cells : cells.toReversed())
       runs.push(runWrk(...subject, seconds));
-  const lastRuns = cells.at(-1)?.runs ?? [];
+  const ratesOf = (runs: readonly Measurement[] = []) => runs.map(({ rate }) => rate);
   return cells.map(({ runs }) => ({
     ...(runs.toSorted((a, b) => a.rate - b.rate)[rounds >> 1] ?? assert.fail()),
-    ratio: median(runs.map(({ rate }, round) => rate / (lastRuns[round]?.rate ?? Number.NaN))),
+    ratio: medianRatio(ratesOf(runs), ratesOf(cells.at(-1)?.runs)),
   }));
 };

@@ -99,6 +99,7 @@ def test_files_with_a_byte_order_mark_are_read_as_an_editor_shows_them(
     ca = saved("ca", pem("OTHER_CA"), pem("DATABASE_CA"))
     token_file = saved("token", f"{login['token']}\n")
     assert code_of(connect(token=None, token_file=token_file, ca=ca)) == "ok"
+    assert code_of(connect(token=token_file.read_text(encoding))) == "ok"
     cert, key = saved("cert", pem("ADMIN_CERT")), saved("key", pem("ADMIN_KEY"))
     assert code_of(connect(token=None, cert=cert, key=key)) == "ok"
 

@@ -156,10 +156,11 @@ def _read_token(path: str) -> str:
 
 
 def _token_from(text: object) -> str:
-    """A token that was read from a file ends with a newline."""
-    if not isinstance(text, str) or not re.fullmatch(r"[!-~]+", text.strip()):
+    """A token that was read from a file ends with a newline, and may have a byte order mark."""
+    token = text.removeprefix("\ufeff").strip() if isinstance(text, str) else ""
+    if not re.fullmatch(r"[!-~]+", token):
         raise ValueError("The token is empty or no string, or has characters that no token has")
-    return text.strip()
+    return token
 
 
 def _tls_context(ca: str | None, cert: str | None, key: str | None) -> ssl.SSLContext:

@@ -10,6 +10,7 @@ import {
   localBalancerConfig,
 } from '#test/e2e/support/balancer-config.ts';
 import { type BenchCluster, servers, startEdited, startServer } from './clusters.ts';
+import { inOrderOfRound } from './timing.ts';
 import { TpcbClient, type TpcbJob } from './tpcb.ts';
 import { insert } from './workloads.ts';
 import { runWrk } from './wrk.ts';
@@ -191,8 +192,7 @@ export const measureRows = async (
   }
   for (let round = 1; round <= rounds; round++) {
     for (const { row, cells } of table) {
-      // A run pays for what the previous one left, such as a checkpoint, so the order alternates.
-      for (const { subject, rates } of round % 2 === 0 ? cells.toReversed() : cells) {
+      for (const { subject, rates } of inOrderOfRound(cells, round)) {
         const rate = await runOnce(`round ${round} of ${rounds}`, subject, row, seconds);
         if (rate !== undefined) rates.push(rate);
       }

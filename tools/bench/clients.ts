@@ -11,7 +11,7 @@ import { clients, installWithPrisma } from '#test/orms/install.ts';
 import type { Build } from './application.ts';
 import { type BenchCluster, servers } from './clusters.ts';
 import { cpuMicrosecondsByKind, cpuMicrosecondsOf } from './process-tree.ts';
-import { median, medianRatio } from './timing.ts';
+import { inOrderOfRound, median, medianRatio } from './timing.ts';
 
 export interface ClientOptions {
   readonly seconds: number;
@@ -246,8 +246,7 @@ async function* measureJobs(
   for (const job of jobs) {
     const cells = subjects.map((subject) => ({ subject, runs: [] as Run[] }));
     for (let round = 0; round < rounds; round++) {
-      // A run pays for what the previous one left, such as a checkpoint, so the order alternates.
-      for (const { subject, runs } of round % 2 === 0 ? cells.toReversed() : cells)
+      for (const { subject, runs } of inOrderOfRound(cells, round))
         if (takesPart(subject, job)) runs.push(await subject.measure(job, seconds));
     }
     const timesOf = (runs: readonly Run[] = []) => runs.map(({ ms }) => ms);

@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import type { BenchCluster } from './clusters.ts';
 import { countContextSwitches, cpuMicrosecondsOf } from './process-tree.ts';
-import { medianRatio } from './timing.ts';
+import { inOrderOfRound, medianRatio } from './timing.ts';
 import { rows, type Workload, warmUpWorkload } from './workloads.ts';
 
 export interface Measurement {
@@ -110,9 +110,8 @@ export const alternate = (
 ): readonly (Measurement & { readonly ratio: number })[] => {
   const cells = subjects.map((subject) => ({ subject, runs: [] as Measurement[] }));
   for (const subject of subjects) runWrk(...subject, 1);
-  // A run pays for what the previous one left, such as a checkpoint, so the order alternates.
   for (let round = 0; round < rounds; round++)
-    for (const { subject, runs } of round % 2 === 0 ? cells : cells.toReversed())
+    for (const { subject, runs } of inOrderOfRound(cells, round))
       runs.push(runWrk(...subject, seconds));
   const ratesOf = (runs: readonly Measurement[] = []) => runs.map(({ rate }) => rate);
   return cells.map(({ runs }) => ({

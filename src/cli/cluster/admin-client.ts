@@ -1,5 +1,6 @@
 // A client for the admin socket in the local node's data directory.
 
+import { existsSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { join } from 'node:path';
 import { CodedError } from '#base/errors.ts';
@@ -19,7 +20,9 @@ export interface AdminClient extends Disposable {
 const notRunningError = (directory: string, cause?: unknown): CodedError =>
   new CodedError('unreachable', `the node of ${directory} is not running`, {
     cause,
-    hint: 'Start it (stockade run, or stockade up), or name another with --data DIR or STOCKADE_DATA.',
+    hint: existsSync(directory)
+      ? 'Start it (stockade run, or stockade up), or name another with --data DIR or STOCKADE_DATA.'
+      : 'That directory does not exist. Name a node with --data DIR or STOCKADE_DATA, or create one (stockade init, or stockade up).',
   });
 
 /** Any failure is an `error` event of the socket. */

@@ -32,7 +32,7 @@ const readError = (path: string, cause: unknown): CodedError => {
   const code = systemErrorCode(cause);
   if (code === 'ENOENT') {
     return new CodedError('config_invalid', `there is no ${path}`, {
-      hint: 'Check the path in the configuration. Relative paths start at the configuration file.',
+      hint: 'Check the path. A relative one starts at the current directory, or at the configuration file that has it.',
     });
   }
   if (code === 'EACCES') {

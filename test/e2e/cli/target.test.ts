@@ -51,6 +51,13 @@ test('commands of each kind take each option, and the variable', async () => {
   }
 });
 
+test('a mistyped path is not reported as a stopped node or a faulty configuration', async () => {
+  const { stderr } = await stockade(['status', '--data', 'stockade-dta'], project);
+  assert.match(stderr, /stockade-dta\/data is not running\n {2}That directory does not exist/);
+  const checked = await stockade(['check', '--config', 'nod.yaml'], project);
+  assert.match(checked.stderr, /there is no .*nod\.yaml\n {2}Check the path\. /);
+});
+
 test('a configuration apart from the data leads to the node', async () => {
   const text = readFileSync(join(cluster.directory, 'n1', 'node.yaml'), 'utf8');
   const absolute = text.replaceAll(/: (?=data$|certs\/|\.\.\/)/gm, `: ${cluster.directory}/n1/`);
@@ -89,7 +96,8 @@ test('the earlier default of each command still wins, unless the variable is set
   mkdirSync(join(project, 'stockade', 'data'), { recursive: true });
   chmodSync(join(project, 'stockade'), 0o700);
   writeFileSync(join(project, 'stockade', 'node.yaml'), '');
-  assert.match((await stockade(['status'], project)).stderr, /stockade\/data is not running/);
+  const { stderr } = await stockade(['status'], project);
+  assert.match(stderr, /stockade\/data is not running\n {2}Start it/);
   await succeed(['shell', 'SELECT 1'], project);
   await succeed(['status'], project, { STOCKADE_DATA: 'stockade-data' });
 });

@@ -12,7 +12,7 @@ const [observedSeconds, observedSecondsIfHidden] = [80, 165];
 const unchangedSeconds = 25;
 /** By then each of five voters has had time to find that it cannot lead. */
 const settleSeconds = 45;
-/** The pause of writes, for each faulty voter that may have to lead before its fault shows. */
+/** The pause of writes, for a faulty leader and for each successor whose fault shows only then. */
 const writePauseSecondsMax = 15;
 /** A few rounds of an election. */
 const readPauseSecondsMax = 8;
@@ -124,7 +124,9 @@ const problemOf = (
   if (leader === undefined && (isQuorumFit || !mayHideHang)) return 'no leader is left';
   if (!isQuorumFit) return undefined;
 
-  if (writePause > writePauseSecondsMax * Math.max(1, hidden.length))
+  const faultyLeaders = new Set(hidden.map(({ node }) => node));
+  if (faulty.has(firstLeader)) faultyLeaders.add(firstLeader);
+  if (writePause > writePauseSecondsMax * Math.max(1, faultyLeaders.size))
     return `writes stop for ${Math.round(writePause)} s`;
   const lateChanges = changesAt.filter((at) => at > settleSeconds).length;
   if (lateChanges > lateChangesMax(faults)) return `the leadership does not settle: ${changes}`;

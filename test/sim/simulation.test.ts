@@ -112,6 +112,15 @@ test('writes resume if the writer of the leader is slow while its log is fast', 
     runWithFaults(seed, onLeader('a slow writer'));
 });
 
+test('writes resume if the successor of a leader with hung links has a slow writer', () => {
+  for (const seed of [30, 86, 168]) {
+    runWithFaults(seed, (_voters, node) => [
+      { node, kind: 'hung links' },
+      { node: nodeId('n2'), kind: 'a slow writer' },
+    ]);
+  }
+});
+
 test('a batch of many writes crosses slow links in time', () => {
   runWithFaults(1_698_874_092, onLeader('slow links'));
 });

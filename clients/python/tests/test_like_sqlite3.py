@@ -19,6 +19,8 @@ SCHEMA = """
 MODES = [{}, {"isolation_level": None}]
 MODES += [{"autocommit": True}, {"autocommit": False}]
 
+UPSERT = "INSERT INTO parent VALUES (?, ?) ON CONFLICT (id) DO UPDATE SET v = 7"
+
 keys = st.integers(1, 3)
 values = st.one_of(
     st.sampled_from(
@@ -40,7 +42,7 @@ writes = st.one_of(
     execute("/* ? */ insert into parent values (?2, ?1);", values, keys),
     execute("INSERT OR ROLLBACK INTO parent VALUES (?, ?)", keys, values),
     execute("INSERT OR IGNORE INTO parent VALUES (?, ?)", keys, values),
-    execute("INSERT INTO parent VALUES (?, ?) ON CONFLICT (id) DO UPDATE SET v = 7", keys, values),
+    execute(UPSERT, keys, values),
     execute("REPLACE INTO parent VALUES (?, ?) RETURNING id, v AS value", keys, values),
     execute("INSERT INTO child (up) VALUES (?)", keys),
     execute("UPDATE parent SET v = ? WHERE id >= ?", values, keys),
@@ -88,20 +90,27 @@ calls = st.one_of(
 )
 
 
-def observe(connection, call):
-    """Makes a call. `repr` tells 1 from 1.0, and 0.0 from -0.0."""
+def observe(connection, call, key_errors):
+    """Makes a call. `repr` tells 1 from 1.0, and 0.0 from -0.0.
+
+    An upsert that updates has no rowid of its own, and shows the one that an earlier call left.
+    After a failure on a foreign key, that is a listed difference from SQLite.
+    """
     method, *arguments = call
     try:
         with connection if method == "with" else contextlib.nullcontext():
             method, *arguments = arguments[0] if method == "with" else call
             cursor = getattr(connection, method)(*arguments)
+            has_rowid = cursor and cursor.rowcount > 0 and "INSERT" in arguments[0]
             seen = cursor and (
                 repr(cursor.fetchall()),
                 cursor.description,
                 cursor.rowcount,
-                cursor.lastrowid if cursor.rowcount > 0 and "INSERT" in arguments[0] else None,
+                has_rowid and not (key_errors and arguments[0] == UPSERT) and cursor.lastrowid,
             )
     except (sqlite3.Error, OverflowError, UnicodeError) as error:
+        if getattr(error, "sqlite_errorname", None) == "SQLITE_CONSTRAINT_FOREIGNKEY":
+            key_errors.append(error)
         # If sqlite3 cannot bind a value, it may wrap that error in the previous call's.
         is_wrapped = isinstance(error.__context__, (OverflowError, UnicodeError))
         seen = type(error.__context__ if is_wrapped else error)
@@ -115,6 +124,15 @@ def run(sql):
 @given(st.sampled_from(MODES), st.lists(calls, min_size=6, max_size=14))
 @example({}, [run("SAVEPOINT a"), run("INSERT INTO parent (v) VALUES (1)"), run("RELEASE a")])
 @example({}, [run("BEGIN"), run("SAVEPOINT a"), run("RELEASE a"), run("ROLLBACK TO a")])
+@example(
+    {},
+    [
+        run("INSERT INTO parent VALUES (1, 1)"),
+        run("INSERT INTO child VALUES (1)"),
+        run("INSERT INTO child VALUES (2)"),
+        ("execute", UPSERT, (1, None)),
+    ],
+)
 def test_the_same_calls_have_the_same_effects(login, mode, series):
     expected = sqlite3.connect(":memory:")
     expected.execute("PRAGMA foreign_keys=ON")
@@ -125,8 +143,9 @@ def test_the_same_calls_have_the_same_effects(login, mode, series):
             for name, value in mode.items():
                 setattr(connection, name, value)
         ending = [("rollback",), run("SELECT * FROM parent"), run("SELECT * FROM child")]
+        key_errors = []
         for call in series + ending:
-            assert observe(actual, call) == observe(expected, call), call
+            assert observe(actual, call, key_errors) == observe(expected, call, key_errors), call
 
 
 def test_rows_have_names_and_cursors_fetch_in_parts(db):

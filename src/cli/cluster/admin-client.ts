@@ -1,10 +1,9 @@
 // A client for the admin socket in the local node's data directory.
 
-import { existsSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { join } from 'node:path';
 import { CodedError } from '#base/errors.ts';
-import { systemErrorCode } from '#base/io/file-system.ts';
+import { systemErrorCode, systemFiles } from '#base/io/file-system.ts';
 import { withSocketName } from '#base/io/platform.ts';
 import { Channel, type Remote } from '#base/ipc/channel.ts';
 import { adminFrameBytesMax, adminSocketName } from '#protocol/admin-rpc.ts';
@@ -17,10 +16,19 @@ export interface AdminClient extends Disposable {
   close(): void;
 }
 
+const mayExist = (path: string): boolean => {
+  try {
+    return systemFiles.status(path) !== undefined;
+  } catch {
+    // Only a hint depends on this, and must not replace the error that it explains.
+    return true;
+  }
+};
+
 const notRunningError = (directory: string, cause?: unknown): CodedError =>
   new CodedError('unreachable', `the node of ${directory} is not running`, {
     cause,
-    hint: existsSync(directory)
+    hint: mayExist(directory)
       ? 'Start it (stockade run, or stockade up), or name another with --data DIR or STOCKADE_DATA.'
       : 'That directory does not exist. Name a node with --data DIR or STOCKADE_DATA, or create one (stockade init, or stockade up).',
   });

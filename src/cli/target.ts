@@ -6,10 +6,15 @@
 import { basename, dirname, join, resolve } from 'node:path';
 import { Command, type CommandUnknownOpts, Option } from '@commander-js/extra-typings';
 import { CodedError } from '#base/errors.ts';
-import { followLink, systemErrorCode, systemFiles } from '#base/io/file-system.ts';
+import { followLink } from '#base/io/file-system.ts';
 import { processEnvironment, targetVariable } from '#config/process-environment.ts';
 import { type AdminClient, chooseLocalNode, withLocalNode } from './cluster/admin-client.ts';
-import { nodeDirectory, resolveDataDirectory, type Target } from './cluster/node-directory.ts';
+import {
+  kindOf,
+  nodeDirectory,
+  resolveDataDirectory,
+  type Target,
+} from './cluster/node-directory.ts';
 import { requirePrivateDirectory } from './found-directory.ts';
 
 /** Where `init` and `join` create a node, and where `up` creates a cluster. */
@@ -125,14 +130,6 @@ const holdsNode = (directory: string): boolean =>
     // Another user's node must give an error, rather than send the command to another cluster.
     (name) => kindOf(join(directory, name)) !== 'missing',
   );
-
-const kindOf = (path: string) => {
-  try {
-    return systemFiles.status(followLink(path))?.kind ?? 'missing';
-  } catch (error) {
-    return systemErrorCode(error) === 'ENOTDIR' ? 'missing' : 'inaccessible';
-  }
-};
 
 const isDirectory = (path: string): boolean => kindOf(path) === 'directory';
 const isPresent = (path: string): boolean => !['missing', 'inaccessible'].includes(kindOf(path));

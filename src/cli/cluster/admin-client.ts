@@ -3,11 +3,12 @@
 import { Socket } from 'node:net';
 import { join } from 'node:path';
 import { CodedError } from '#base/errors.ts';
-import { systemErrorCode, systemFiles } from '#base/io/file-system.ts';
+import { systemErrorCode } from '#base/io/file-system.ts';
 import { withSocketName } from '#base/io/platform.ts';
 import { Channel, type Remote } from '#base/ipc/channel.ts';
 import { adminFrameBytesMax, adminSocketName } from '#protocol/admin-rpc.ts';
 import type { AdminService } from '#server/admin/admin-service.ts';
+import { kindOf } from './node-directory.ts';
 
 export interface AdminClient extends Disposable {
   readonly channel: Channel;
@@ -16,21 +17,13 @@ export interface AdminClient extends Disposable {
   close(): void;
 }
 
-const mayExist = (path: string): boolean => {
-  try {
-    return systemFiles.status(path) !== undefined;
-  } catch {
-    // Only a hint depends on this, and must not replace the error that it explains.
-    return true;
-  }
-};
-
 const notRunningError = (directory: string, cause?: unknown): CodedError =>
   new CodedError('unreachable', `the node of ${directory} is not running`, {
     cause,
-    hint: mayExist(directory)
-      ? 'Start it (stockade run, or stockade up), or name another with --data DIR or STOCKADE_DATA.'
-      : 'That directory does not exist. Name a node with --data DIR or STOCKADE_DATA, or create one (stockade init, or stockade up).',
+    hint:
+      kindOf(directory) !== 'missing'
+        ? 'Start it (stockade run, or stockade up), or name another with --data DIR or STOCKADE_DATA.'
+        : 'That directory does not exist. Name a node with --data DIR or STOCKADE_DATA, or create one (stockade init, or stockade up).',
   });
 
 /** Any failure is an `error` event of the socket. */

@@ -1,6 +1,6 @@
 // The layout of the directory that `stockade init` and `stockade join` create.
 import { join, resolve } from 'node:path';
-import { followLink, systemFiles } from '#base/io/file-system.ts';
+import { followLink, systemErrorCode, systemFiles } from '#base/io/file-system.ts';
 
 /** The authority and administrator files exist only on the first node. */
 export type NodeDirectory = Readonly<ReturnType<typeof nodeDirectory>>;
@@ -17,6 +17,15 @@ export const nodeDirectory = (root: string) => ({
   adminCertificate: join(root, 'admin.crt'),
   adminKey: join(root, 'admin.key'),
 });
+
+/** What is at a path that may be a node's. Never throws. */
+export const kindOf = (path: string) => {
+  try {
+    return systemFiles.status(followLink(path))?.kind ?? 'missing';
+  } catch (error) {
+    return systemErrorCode(error) === 'ENOTDIR' ? 'missing' : 'inaccessible';
+  }
+};
 
 /** The data directory for `--data`, which is a node directory or the value of `node.data`. */
 export const resolveDataDirectory = (path: string): string => {

@@ -90,12 +90,16 @@ calls = st.one_of(
 )
 
 
-def observe(connection, call, key_errors):
-    """Makes a call. `repr` tells 1 from 1.0, and 0.0 from -0.0.
+def is_upsert_that_updates(connection, call):
+    _, *arguments = call[1] if call[0] == "with" else call
+    if arguments[:1] != [UPSERT]:
+        return False
+    key, _ = arguments[1]
+    return connection.execute("SELECT 1 FROM parent WHERE id = ?", [key]).fetchall() != []
 
-    An upsert that updates has no rowid of its own, and shows the one that an earlier call left.
-    After a failure on a foreign key, that is a listed difference from SQLite.
-    """
+
+def observe(connection, call, key_errors, compares_rowid):
+    """Makes a call. `repr` tells 1 from 1.0, and 0.0 from -0.0."""
     method, *arguments = call
     try:
         with connection if method == "with" else contextlib.nullcontext():
@@ -106,7 +110,7 @@ def observe(connection, call, key_errors):
                 repr(cursor.fetchall()),
                 cursor.description,
                 cursor.rowcount,
-                has_rowid and not (key_errors and arguments[0] == UPSERT) and cursor.lastrowid,
+                has_rowid and compares_rowid and cursor.lastrowid,
             )
     except (sqlite3.Error, OverflowError, UnicodeError) as error:
         if getattr(error, "sqlite_errorname", None) == "SQLITE_CONSTRAINT_FOREIGNKEY":
@@ -131,6 +135,7 @@ def run(sql):
         run("INSERT INTO child VALUES (1)"),
         run("INSERT INTO child VALUES (2)"),
         ("execute", UPSERT, (1, None)),
+        ("execute", UPSERT, (3, None)),
     ],
 )
 def test_the_same_calls_have_the_same_effects(login, mode, series):
@@ -145,7 +150,11 @@ def test_the_same_calls_have_the_same_effects(login, mode, series):
         ending = [("rollback",), run("SELECT * FROM parent"), run("SELECT * FROM child")]
         key_errors = []
         for call in series + ending:
-            assert observe(actual, call, key_errors) == observe(expected, call, key_errors), call
+            # An upsert that updates has no rowid of its own, and shows the one of an earlier call.
+            # After a failure on a foreign key, that is a listed difference from SQLite.
+            compares_rowid = not (key_errors and is_upsert_that_updates(expected, call))
+            seen = observe(actual, call, key_errors, compares_rowid)
+            assert seen == observe(expected, call, key_errors, compares_rowid), call
 
 
 def test_rows_have_names_and_cursors_fetch_in_parts(db):

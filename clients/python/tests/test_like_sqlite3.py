@@ -128,6 +128,7 @@ def run(sql):
 @given(st.sampled_from(MODES), st.lists(calls, min_size=6, max_size=14))
 @example({}, [run("SAVEPOINT a"), run("INSERT INTO parent (v) VALUES (1)"), run("RELEASE a")])
 @example({}, [run("BEGIN"), run("SAVEPOINT a"), run("RELEASE a"), run("ROLLBACK TO a")])
+@example({}, [run(""), run("INSERT INTO parent VALUES (1, 13)"), run("")])
 @example(
     {},
     [
@@ -139,7 +140,8 @@ def run(sql):
     ],
 )
 def test_the_same_calls_have_the_same_effects(login, mode, series):
-    expected = sqlite3.connect(":memory:")
+    # In sqlite3, a cached empty statement raises the previous call's error again.
+    expected = sqlite3.connect(":memory:", cached_statements=0)
     expected.execute("PRAGMA foreign_keys=ON")
     actual = stockadedb.connect(**login, foreign_keys=True)
     with contextlib.closing(expected), contextlib.closing(actual):

@@ -56,10 +56,7 @@ test('a backup of a cluster with the default settings', async (t) => {
   await lost.node.stop();
   await lost.node.serve(...rebuild);
   const statusOf = async () => JSON.parse((await lost.cluster.request(0, '/status')).text);
-  await eventually(
-    'a backup is stored',
-    async () => (await statusOf()).backups.last_stored ?? false,
-  );
+  await eventually('a backup is stored', async () => (await statusOf()).backups.last_stored);
   await untilArchived(statusOf);
   await lost.node.stop();
   const stored = join(store, readdirSync(store).find((name) => name.endsWith('.sqlite.gz')) ?? '');

@@ -38,7 +38,11 @@ export const checks: readonly Check[] = [
   { name: 'full-size', command: 'npm run test:full-size' },
   { name: 'mutants', command: 'npm run test:mutants' },
   { name: 'soak', command: 'npm run soak -- --seed $SEED' },
-  { name: 'throughput', command: `npm run bench -- throughput --seconds 6 ${comparison}` },
+  // A machine's speed drifts, so the median of a few long slices can miss the limit by chance.
+  {
+    name: 'throughput',
+    command: `npm run bench -- throughput --seconds 2 --rounds 9 ${comparison}`,
+  },
   { name: 'transactions', command: `npm run bench -- application ${comparison}` },
   { name: 'package', command: 'npm run package' },
   { name: 'machine', command: 'npm run test:machine' },

@@ -20,9 +20,9 @@ import { openTestApiServer, testCertificate } from '../test-api-server.ts';
 const ada = newUser('ada', { perms: ['all'] });
 const token = ada.bearer.slice('Bearer '.length);
 
-const open = async (t: TestContext) => {
+const open = async (t: TestContext, accountBytes = 4 * 2 ** 20) => {
   const tls = { ...testCertificate(), requestCert: true, rejectUnauthorized: false };
-  const apiServer = { accountBytes: 4 * 2 ** 20, tls };
+  const apiServer = { accountBytes, tls };
   const api = await openTestApiServer(t, { authFile: JSON.stringify([ada.entry]), apiServer });
   const { server } = api.apiServer;
   const accepted: Socket[] = [];
@@ -45,7 +45,8 @@ for (const [who, bearer, framing, inputsMax] of [
   ['of one user', token, 'pipelined requests', 7],
 ] as const) {
   test(`DOS-22 connections ${who} share one budget in a turn, and addresses take turns`, async (t) => {
-    const { server, dial, crowd, bytesRead } = await open(t);
+    // All requests must fit. A connection that is closed for its memory is read, but costs nothing.
+    const { server, dial, crowd, bytesRead } = await open(t, 64 * 2 ** 20);
     const [clients, other] = [await crowd(bearer), await dial(bearer)];
     const input = framings[framing](bearer, 0);
     const reached = new Set<Socket>();

@@ -24,7 +24,8 @@ interface Holder {
 }
 
 const usualElectionTicks = 6;
-const longestElectionTicks = 18;
+/** Half of it outlasts an election among the others, and the first commit after that. */
+const longestElectionTicks = 48;
 const apiPauseChance = 0.02;
 const apiPauseMsMax = 100;
 

@@ -58,9 +58,9 @@ export interface RunResult {
   readonly timeline: readonly string[];
 }
 
-/** Used only in every eighth seed, because it crowds out other activity. */
-const suspendLeaderEveryMs = (seed: number): number =>
-  seed % 8 === 0 ? 500 : Number.POSITIVE_INFINITY;
+/** Used only in few seeds, because it crowds out other activity. Half have unequal timeouts. */
+const suspendLeaderEveryMs = (seed: number, hasUnequalTimeouts: boolean): number =>
+  seed % 8 === (hasUnequalTimeouts ? 1 : 0) ? 500 : Number.POSITIVE_INFINITY;
 
 /** Slightly more than the longest deadline of a request, which is that of a strong read. */
 const responseDeadlineMs = 31_000;
@@ -126,6 +126,8 @@ export const runSeed = (options: RunOptions): RunResult => {
     const sim = nodeOf(id);
     return sim === undefined ? undefined : diskOf(sim);
   }, beginsWithSnapshot);
+  // The check of the leadership has limits in seconds, which assume the usual timeout.
+  const hasUnequalTimeouts = seed % 4 === 1 && !hasSlowFaults;
   const world: World = {
     random,
     queue,
@@ -136,8 +138,7 @@ export const runSeed = (options: RunOptions): RunResult => {
     acceptsAnyStoreId,
     formats: options.switchesFormat === true ? new DataFormats(() => world) : undefined,
     slow: new SlowFaults(() => world),
-    // The check of the leadership has limits in seconds, which assume the usual timeout.
-    leases: new SimLeases(() => world, seed, seed % 4 === 1 && !hasSlowFaults ? nodes : []),
+    leases: new SimLeases(() => world, seed, hasUnequalTimeouts ? nodes : []),
     hasSlowFaults,
     listener: clients.listener,
     raftOptions: {
@@ -148,7 +149,10 @@ export const runSeed = (options: RunOptions): RunResult => {
       inFlightMessagesMax: random.pick([1, 4, 32]),
       cachedBytesMax,
     },
-    profile: { ...drawFaultProfile(random), suspendLeaderEveryMs: suspendLeaderEveryMs(seed) },
+    profile: {
+      ...drawFaultProfile(random),
+      suspendLeaderEveryMs: suspendLeaderEveryMs(seed, hasUnequalTimeouts),
+    },
     nodeOf,
     send: (message) => network.send(world, message),
     isConnected: (from, to) => network.isConnected(from, to),

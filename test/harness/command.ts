@@ -121,7 +121,7 @@ export class RunningCommand {
           `the process exited without printing ${String(pattern)}:\n${this.#stdout}${this.#stderr}`,
         );
       }
-      return Promise.resolve(match ?? undefined);
+      return Promise.resolve(match);
     });
   }
 

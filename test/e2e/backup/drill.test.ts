@@ -45,7 +45,7 @@ test('a cluster with an archive', async (t) => {
   await t.test('runs a drill, which a follower reports too', async () => {
     const follower = (at + 1) % 3;
     const { checked } = await eventually('a drill has succeeded', async () => {
-      return (await statusOf(follower)).backups.drill.last_success ?? undefined;
+      return (await statusOf(follower)).backups.drill.last_success;
     });
     assert.equal(checked, 'restore');
     const { text } = await cluster.request(follower, '/metrics');

@@ -10,7 +10,7 @@ const lossyNumber = /^.{16}|\.0+$|[eE]/;
 const numberRun = /[-+./\deE]+/y;
 const jsonNumber = /^-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?$/;
 
-/** The first placeholder. Every actual number this large has been replaced. */
+/** The first placeholder. Every actual number this large, of either sign, has been replaced. */
 export const firstPlaceholder = 1e15;
 
 /** Digits, signs, the point, `e` and `E`. */
@@ -21,9 +21,12 @@ const isNumberCharacter = (code: number): boolean =>
  * Replaces the numbers that JSON.parse would change: long ones (beyond 2^53) and integers written
  * as reals (`1.0`, `1e3`). A reviver would cost 3 µs for every value. Invalid JSON stays invalid.
  *
- * @param numbers the source texts of the numbers replaced so far, to which it adds
+ * @param placeholderOf gets the source text of each
  */
-export const withPlaceholders = (source: string, numbers: string[]): string => {
+export const withPlaceholders = (
+  source: string,
+  placeholderOf: (literal: string) => number,
+): string => {
   if (!lossyNumberHint.test(source)) return source;
   let [text, copiedLength] = ['', 0];
   for (let at = 0; at < source.length; at += 1) {
@@ -33,8 +36,7 @@ export const withPlaceholders = (source: string, numbers: string[]): string => {
       at = numberRun.lastIndex;
     const literal = at - from > 2 ? source.slice(from, at) : undefined;
     if (literal !== undefined && lossyNumber.test(literal) && jsonNumber.test(literal)) {
-      text += `${source.slice(copiedLength, from)}${firstPlaceholder + numbers.length}`;
-      numbers.push(literal);
+      text += `${source.slice(copiedLength, from)}${placeholderOf(literal)}`;
       copiedLength = at;
     }
     if (source.charCodeAt(at) === quote) at = findClosingQuote(source, at);

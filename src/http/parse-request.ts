@@ -66,10 +66,11 @@ export function* statementsFromJson(
     const source = body.toString('utf8');
     // Invalid UTF-8 decodes to U+FFFD, so most bodies skip the full check.
     if (source.includes('\ufffd') && !isUtf8(body)) fail(notUtf8Message);
-    const state: ParseState = { numbers: [], keys: 0, blobs: 0, hexStrings };
+    const state: ParseState = { integers: [], reals: [], keys: 0, blobs: 0, hexStrings };
     let scannedKeys = 0;
     const parsed = yield* parseJsonSliced(source, {
-      parsePiece: (piece) => JSON.parse(withPlaceholders(piece, state.numbers)),
+      parsePiece: (piece) =>
+        JSON.parse(withPlaceholders(piece, (text) => storeNumber(text, state))),
       onKey: () => {
         scannedKeys += 1;
       },
@@ -145,8 +146,12 @@ const exactNumber = (source: string): bigint | number => {
 const invalidNumber = (source: string): string => `invalid number ${source.slice(0, 40)}`;
 
 interface ParseState {
-  /** The original text of each number that was replaced by a placeholder. */
-  readonly numbers: string[];
+  /**
+   * The numbers that were replaced by placeholders. In an array of their own, reals are no objects:
+   * two million more of those would double the pause of a garbage collection.
+   */
+  readonly integers: bigint[];
+  readonly reals: number[];
   /** The number of object keys and of blobs seen so far. */
   keys: number;
   blobs: number;
@@ -210,8 +215,16 @@ const parseValue = (part: unknown, state: ParseState): Value => {
   return Array.isArray(part) ? parseByteArray(part, state) : fail(unsupportedTypeMessage(part));
 };
 
-const parseNumber = (value: number, { numbers }: ParseState): bigint | number => {
-  if (value >= firstPlaceholder) return exactNumber(numbers[value - firstPlaceholder] ?? '');
+/** Stores a number, and returns its placeholder, which is negative for a real. */
+const storeNumber = (literal: string, { integers, reals }: ParseState): number => {
+  const value = exactNumber(literal);
+  if (typeof value === 'bigint') return firstPlaceholder + integers.push(value) - 1;
+  return -(firstPlaceholder + reals.push(value) - 1);
+};
+
+const parseNumber = (value: number, { integers, reals }: ParseState): bigint | number => {
+  const at = Math.abs(value) - firstPlaceholder;
+  if (at >= 0) return (value > 0 ? integers[at] : reals[at]) ?? fail(invalidNumber(`${value}`));
   return Number.isInteger(value) ? integerOf(value) : value;
 };
 

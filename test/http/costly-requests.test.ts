@@ -28,8 +28,8 @@ test('number placeholders preserve the validity and meaning of JSON', async () =
   const parse = (text: string, numbers?: readonly string[]): unknown => {
     try {
       return JSON.parse(text, (_key, value: unknown) =>
-        numbers && typeof value === 'number' && value >= firstPlaceholder
-          ? Number(numbers[value - firstPlaceholder])
+        numbers && typeof value === 'number' && Math.abs(value) >= firstPlaceholder
+          ? Number(numbers[Math.abs(value) - firstPlaceholder])
           : value,
       );
     } catch {
@@ -44,9 +44,10 @@ test('number placeholders preserve the validity and meaning of JSON', async () =
     fc.array(part, { maxLength: 6 }).map((parts) => `[${parts.join('')}]`),
   );
   await fc.assert(
-    fc.property(texts, (source) => {
+    fc.property(texts, fc.constantFrom(1, -1), (source, sign) => {
       const numbers: string[] = [];
-      const text = withPlaceholders(source, numbers);
+      const keep = (literal: string) => sign * (firstPlaceholder + numbers.push(literal) - 1);
+      const text = withPlaceholders(source, keep);
       assert.deepEqual(parse(text, numbers), parse(source));
     }),
     { numRuns: 10_000 },

@@ -156,6 +156,27 @@ test("invalid bodies are refused with rqlite's messages", () => {
   assert.match(faultOf(`[["?",${'9'.repeat(400)}]]`), /^invalid number 999/);
 });
 
+test('integers and reals of either sign keep their type and value in a long body', () => {
+  const cases: [string, Value][] = [
+    ['-0.0', -0],
+    ['1.0', 1],
+    ['1e15', 1e15],
+    ['-1e15', -1e15],
+    ['1000000000000000', 10n ** 15n],
+    ['-1000000000000000', -(10n ** 15n)],
+    ['-999999999999999', -999_999_999_999_999n],
+    ['-9223372036854775808', -(2n ** 63n)],
+    ['9223372036854775808', 2 ** 63],
+  ];
+  const literals = cases.map(([literal]) => literal).join();
+  const elements = Array.from({ length: 500 }, (_, at) => `["?",${literals},${at}.0]`);
+  const values = cases.map(([, value]) => value);
+  assert.deepEqual(
+    parse(`[${elements.join()}]`).statements.map(({ positional }) => positional),
+    elements.map((_, at) => [...values, at]),
+  );
+});
+
 test('BIG-04 bytes that are not UTF-8 are refused, not replaced', () => {
   const body = Buffer.concat([Buffer.from('["'), Buffer.from([0xff]), Buffer.from('"]')]);
   assert.equal(faultOf(body), 'the body is not UTF-8');

@@ -25,6 +25,7 @@ const refusals: Readonly<Record<string, readonly [RegExp, RegExp]>> = {
   'a DROP that might cascade': [anyWay, /cannot drop the table/],
   'keys both on and off in one request': [/rqlite|libsql/, /writes both while PRAGMA foreign_keys/],
   'keys off without a following statement': [/rqlite|libsql/, /foreign_keys=OFF ends with its/],
+  'keys on without a following statement': [/rqlite/, /PRAGMA foreign_keys ends with its/],
   'a savepoint without BEGIN': [/libsql/, /savepoints need a transaction/],
   'keys switched inside a transaction': [/restore|steps/, /ignores PRAGMA foreign_keys inside/],
   'a deferral that ends inside a later transaction': [/restore|steps/, /turn it off after/],

@@ -3,8 +3,8 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 
-/** The commit from which the tests upgrade: that of 1.7.0. */
-export const previousRelease = 'c62c1b8255f9a1457974c240c6607966c1befc38';
+/** The commit from which the tests upgrade: that of 2.0.0. */
+export const previousRelease = 'd47e34369f2514c417c20c3190653228cde04608';
 
 /** The commit of 1.7.0, the last release whose new clusters had foreign keys off. */
 export const releaseWithKeysOff = 'c62c1b8255f9a1457974c240c6607966c1befc38';

@@ -25,6 +25,7 @@ export const errorDescriptions = {
   mark_required: 'A repeatable write has no mark, or one that is older than the remembered keys.',
   schema_changed: 'The schema kept changing while the request waited.',
   transaction_ended: 'The transaction has ended or does not exist.',
+  transaction_conflict: 'A concurrent transaction saw data that has changed; it was rolled back.',
   database_locked: 'A load of SQL text holds the write lock; nothing was changed.',
   users_changed: 'The users were changed concurrently.',
   killed: 'An operator cancelled the request.',

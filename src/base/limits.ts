@@ -144,3 +144,12 @@ export const visibleWaitMs = 5000;
  * count these bytes. One more call means little to a larger statement.
  */
 export const firstStepBytesMax = 8 * 1024;
+
+/** Open concurrent transactions. BEGIN is refused beyond these, unless the user has very few. */
+export const concurrentTransactionsPerUserMax = 1024;
+export const concurrentTransactionsMax = 4096;
+/** What the leader keeps to replay them. A step beyond one of these takes the writer instead. */
+export const replayedStepsMax = 100;
+export const replayedBytesPerTransactionMax = 512 * kib;
+export const replayedBytesPerUserMax = 8192 * kib;
+export const replayedBytesMax = 16_384 * kib;

@@ -40,6 +40,7 @@ export const statusOf = (code: ErrorCode): number => {
       return 405;
     case 'schema_changed':
     case 'transaction_ended':
+    case 'transaction_conflict':
     case 'users_changed':
     // Not 5xx: clients must not automatically retry a request that was killed on purpose.
     case 'killed':

@@ -3,6 +3,7 @@
 import * as Type from 'typebox';
 import { fields, flag, kinds, text, texts } from '#base/json/message-shape.ts';
 import { count } from '#base/json/shapes.ts';
+import { rowidInsertSchema } from './reserved-rowids.ts';
 
 export const columnSchema = fields({ name: text, decltype: Type.Union([text, Type.Null()]) });
 
@@ -42,6 +43,8 @@ const allowed = fields({
    * statement that cannot be prepared is replaced, with all that follow it, by its error.
    */
   instead: Type.Optional(text),
+  /** With `reservesRowids`, for a text that is one plain INSERT. */
+  rowidInsert: Type.Optional(rowidInsertSchema),
 });
 
 export const resultSchema = kinds([

@@ -27,6 +27,8 @@ export interface AuthorizationOptions {
    * `connection`, or only its `temporary` objects, because a stream keeps the pragmas.
    */
   readonly ending?: 'connection' | 'temporary' | undefined;
+  /** For a step of a concurrent transaction. Asks for `Allowed.rowidInsert`. */
+  readonly reservesRowids?: boolean | undefined;
   /** Asks for `Allowed.columns`. */
   readonly describe?: boolean | undefined;
 }

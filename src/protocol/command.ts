@@ -52,9 +52,27 @@ const transactionPattern = /^[0-9a-z]{1,11}-[0-9a-f]{32}$/;
 
 /**
  * A transaction ID is the index of an entry that was committed before it began, in base 36, a dash
- * and 128 random bits in hexadecimal.
+ * and 128 random bits in hexadecimal. A leading zero marks a concurrent transaction.
  */
 export const isTransactionId = (text: string): boolean => transactionPattern.test(text);
+
+/**
+ * How a concurrent transaction begins: with steps that are `replayed`, or `held` like an ordinary
+ * one, as it is after a conflict. Either way its rowids are reserved (reserved-rowids.ts).
+ */
+export const concurrencies = ['replayed', 'held'] as const;
+
+export type Concurrency = (typeof concurrencies)[number];
+
+export const transactionIdOf = (
+  startIndex: number,
+  random: Uint8Array,
+  concurrency?: Concurrency,
+): string =>
+  `${concurrency === undefined ? '' : '0'}${startIndex.toString(36)}-${Buffer.from(random).toString('hex')}`;
+
+/** The ID says so, because any API server may have to authorize the next step. */
+export const isConcurrentId = (id: string): boolean => /^0[0-9a-z]+-[0-9a-f]{32}$/.test(id);
 
 /** The log index in a transaction ID. */
 export const transactionStartIndex = (id: string): number => Number.parseInt(id, 36);

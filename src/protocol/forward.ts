@@ -6,7 +6,13 @@ import { CodedError } from '#base/errors.ts';
 import { invariant } from '#base/invariant.ts';
 import type { Random } from '#base/io/random.ts';
 import type { Sliced } from '#base/sliced.ts';
-import { isIdempotencyKey, isTransactionId, type Sql } from './command.ts';
+import {
+  type Concurrency,
+  concurrencies,
+  isIdempotencyKey,
+  isTransactionId,
+  type Sql,
+} from './command.ts';
 import { StatementsSchema } from './generated/command_pb.js';
 import {
   ForwardHeaderSchema,
@@ -150,6 +156,7 @@ export interface ForwardRequest extends Sql, SqlOverrides {
   /** See `WriteRequest`. */
   readonly startWithinMs?: number | undefined;
   readonly attempt?: BeginAttempt | undefined;
+  readonly concurrency?: Concurrency | undefined;
   /** Whole milliseconds. 0 selects the leader's default. */
   readonly linearizableTimeoutMs: number;
   readonly dbTimeoutMs: number;
@@ -224,6 +231,7 @@ export function* encodeForwardRequest(request: ForwardRequest): Sliced<Buffer> {
     format: formatVersion,
     kind: request.isBulk ? bulkStepKind : forwardKinds.indexOf(request.kind) + 1,
     level: levels.indexOf(request.level) + 1,
+    concurrency: request.concurrency && concurrencies.indexOf(request.concurrency) + 1,
   };
   return isLong(statements)
     ? yield* encodeProtoSliced(ForwardRequestSchema, fields)
@@ -250,7 +258,7 @@ export function* decodeForwardRequest(
   limits = statementLimits,
 ): Sliced<ForwardRequest> {
   const message = yield* decodeMessage(input, limits);
-  const { format, claim, issuance, attempt, ...fields } = message;
+  const { format, claim, issuance, attempt, concurrency, ...fields } = message;
   checkFormat('forwarded request', format);
   const kind = kindFrom(fields.kind);
   const level = levels[fields.level - 1];
@@ -265,6 +273,7 @@ export function* decodeForwardRequest(
     ...(claim && { claim }),
     ...(issuance && { issuance }),
     ...(attempt && { attempt }),
+    ...(concurrency && { concurrency: concurrencies[concurrency - 1] }),
     ...(fields.kind === bulkStepKind && { isBulk: true }),
   };
   checkRequest(request);

@@ -17,15 +17,11 @@ export interface BeginAttempt {
   readonly number: number;
 }
 
-/** A request for the leader's writer. */
-export interface WriteRequest {
+/** What every request for the leader's writer has. */
+export interface QueuedRequest {
   /** Empty for the node's own requests. */
   readonly user: string;
   readonly requestId: string;
-  /** An encoded command, opaque to the sequencer. */
-  readonly command: Uint8Array;
-  /** `renderBits` of the outcome. */
-  readonly render: number;
   readonly limit: TimeLimit;
   /** It changes the schema or loads data, so its COMMIT may take long too. */
   readonly long?: boolean;
@@ -36,10 +32,20 @@ export interface WriteRequest {
    * never extended.
    */
   readonly startWithinMs?: number | undefined;
-  /** Only for a step of a held transaction. See bulk-step.ts. */
-  readonly isBulk?: boolean | undefined;
-  /** Only for a request that begins a held transaction. */
-  readonly attempt?: BeginAttempt | undefined;
+  /**
+   * It is refused in any other term. Meanwhile another leader may have told its client that its
+   * transaction was not committed.
+   */
+  readonly term?: number;
+}
+
+/** A command that becomes an entry. replication/writer-requests.ts has the other kinds. */
+export interface WriteRequest extends QueuedRequest {
+  readonly kind: 'write';
+  /** Encoded, and opaque to the sequencer. */
+  readonly command: Uint8Array;
+  /** `renderBits` of the outcome. */
+  readonly render: number;
 }
 
 /** Why a request has no outcome, and whether it took effect nevertheless. */
@@ -52,14 +58,7 @@ export interface WriteRefusal {
 
 /** An outcome with the index of its entry (0 if it was not logged), or a refusal. */
 export type WriteReply =
-  | {
-      readonly kind: 'outcome';
-      readonly index: number;
-      readonly outcome: Outcome;
-      /** After a step of a held transaction: its SQL that affects later authorization. */
-      readonly schemaPrefix?: readonly string[];
-    }
-  | WriteRefusal;
+  { readonly kind: 'outcome'; readonly index: number; readonly outcome: Outcome } | WriteRefusal;
 
 /** Receives a reply, exactly once. */
 export type Respond = (reply: WriteReply) => void;

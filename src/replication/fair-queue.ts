@@ -15,6 +15,14 @@ import {
   type WriteRefusal,
   type WriteRequest,
 } from '#protocol/write-request.ts';
+import {
+  type BeginRequest,
+  bytesOf,
+  type CommitRequest,
+  type StepReply,
+  type StepRequest,
+  type WriterRequest,
+} from './writer-requests.ts';
 
 /** The user of the node's own requests. It is never in debt, and no user gives way to it. */
 const nodeUser = '';
@@ -40,21 +48,43 @@ const batchBytesMax = 1024 * 1024;
 const blockLength = { firstMs: 10_000, maxMs: 600_000 };
 const blocksPerUserMax = 64;
 
-/** A request that has not been proposed yet. */
-export interface PendingWrite {
-  readonly request: WriteRequest;
-  readonly respond: Respond;
+interface Pending {
   readonly queuedMs: number;
-  /** Set if the request begins a held transaction. Called if that ends without a commit. */
-  readonly onLost?: (reason: WriteRefusal) => void;
   /** The writer has already crashed once while executing this request. */
   crashed?: boolean;
   /** Added to the deadline: the longest time that the request has waited for one running write. */
   extensionMs?: number;
 }
 
+/** A request that becomes an entry. */
+export interface PendingEntry extends Pending {
+  readonly request: WriteRequest | CommitRequest;
+  readonly respond: Respond;
+}
+
+export interface PendingStep extends Pending {
+  readonly request: StepRequest;
+  readonly respond: (reply: StepReply) => void;
+}
+
+export interface PendingBegin extends Pending {
+  readonly request: BeginRequest;
+  /** Called without a refusal once the transaction holds the writer. */
+  readonly respond: (refusal?: WriteRefusal) => void;
+  /** Called if the transaction then ends without a commit. */
+  readonly onLost: (reason: WriteRefusal) => void;
+}
+
+export type BatchedWrite = PendingEntry | PendingStep;
+
+/** A request that has not been proposed yet. */
+export type PendingWrite = BatchedWrite | PendingBegin;
+
 /** Whether the request begins a held transaction. */
-export const beginsHold = (write: PendingWrite): boolean => write.onLost !== undefined;
+export const beginsHold = (write: PendingWrite): write is PendingBegin =>
+  write.request.kind === 'begin';
+
+export const isStep = (write: PendingWrite): write is PendingStep => write.request.kind === 'step';
 
 /** Whether the request's client is about to give up, so that the request must not begin. */
 export const isOverdue = ({ request, queuedMs }: PendingWrite, nowMs: number): boolean =>
@@ -112,14 +142,14 @@ export class FairQueue {
   readonly #users = new Map<string, UserQueue>();
   /** Users with waiting requests, in round-robin order. */
   readonly #rotation = new Set<UserQueue>();
-  readonly #fingerprint: (request: WriteRequest) => string;
+  readonly #fingerprint: (request: WriterRequest) => string;
   /** The users of the batch that was taken last, until `endTurn`. */
   readonly #served: UserQueue[] = [];
   #size = 0;
   #bytes = 0;
 
   /** @param fingerprint equal for requests with the same SQL and values */
-  constructor(fingerprint: (request: WriteRequest) => string) {
+  constructor(fingerprint: (request: WriterRequest) => string) {
     this.#fingerprint = fingerprint;
   }
 
@@ -190,7 +220,7 @@ export class FairQueue {
       user.lastTurnMs = nowMs;
       if (!this.#served.includes(user)) this.#served.push(user);
       batch.push(write);
-      bytes += write.request.command.length;
+      bytes += bytesOf(write.request);
       if (batch.length >= batchRequestsMax || bytes >= batchBytesMax) break;
     }
     return batch;
@@ -249,7 +279,7 @@ export class FairQueue {
   }
 
   /** Refuses this SQL for its user for 10 s, and twice as long each time it is killed again. */
-  block(request: WriteRequest, reason: string, nowMs: number): void {
+  block(request: WriterRequest, reason: string, nowMs: number): void {
     const { blocks } = this.#user(request.user);
     const key = this.#keyOf(request);
     const count = (blocks.get(key)?.count ?? 0) + 1;
@@ -260,7 +290,7 @@ export class FairQueue {
   }
 
   /** Returns a `statement_too_expensive` refusal if the request's SQL is blocked now. */
-  blocked(request: WriteRequest, nowMs: number): WriteRefusal | undefined {
+  blocked(request: WriterRequest, nowMs: number): WriteRefusal | undefined {
     const { blocks } = this.#user(request.user);
     if (blocks.size === 0) return undefined;
     let hasActiveBlock = false;
@@ -280,7 +310,7 @@ export class FairQueue {
   }
 
   /** The limit is part of the key, so that raising it takes effect at once. */
-  #keyOf(request: WriteRequest): string {
+  #keyOf(request: WriterRequest): string {
     return `${request.limit.ms} ${this.#fingerprint(request)}`;
   }
 
@@ -301,8 +331,9 @@ export class FairQueue {
   /** Counts a request in (1) or out (-1), and keeps the user in the rotation while it has any. */
   #updateTotals(user: UserQueue, { request }: PendingWrite, sign: 1 | -1): void {
     this.#size += sign;
-    this.#bytes += sign * request.command.length;
-    user.bytes += sign * request.command.length;
+    const bytes = sign * bytesOf(request);
+    this.#bytes += bytes;
+    user.bytes += bytes;
     if (user.writes.length > 0) this.#rotation.add(user);
     else this.#rotation.delete(user);
   }

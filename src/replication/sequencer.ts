@@ -7,7 +7,8 @@
 //       +-> holding -+
 //
 // A *held* transaction is an interactive one that writes: its client has the writer to itself, and
-// sends statements in *steps*, which become one entry at the commit.
+// sends statements in *steps*, which become one entry at the commit. The steps and the commit of a
+// *concurrent* transaction hold nothing, and are requests of a batch.
 //
 // The writer serves its calls in order, so the next batch may follow COMMIT without waiting for its
 // reply. It still runs on committed data only.
@@ -18,87 +19,44 @@
 // This module has no I/O and no clock of its own, so the simulator runs it.
 
 import { invariant } from '#base/invariant.ts';
-import { checkWallTime, Watchdog, type WriterUsage } from '#db/workers/writer/watchdog.ts';
 import type { EntryId } from '#db/writer/state-machine.ts';
 import { type CommandKind, commandKindOf } from '#protocol/command-kind.ts';
-import { noResults, type Outcome } from '#protocol/outcome.ts';
+import type { Outcome } from '#protocol/outcome.ts';
 import {
   backendRefusalOf,
   notLeader,
   type Respond,
   refused,
   type WriteRefusal,
-  type WriteReply,
-  type WriteRequest,
 } from '#protocol/write-request.ts';
 import type { Raft } from '#raft/raft.ts';
 import { type Entry, type LogIndex, logIndex } from '#raft/types.ts';
 import { BacklogTurn } from './backlog-turn.ts';
+import { Barriers } from './barriers.ts';
 import {
+  type BatchedWrite,
   beginsHold,
-  extendDeadline,
   FairQueue,
   isOverdue,
+  isStep,
+  type PendingBegin,
+  type PendingEntry,
+  type PendingStep,
   type PendingWrite,
 } from './fair-queue.ts';
+import { HeldTransaction } from './held-transaction.ts';
 import { type EntryOutcome, ProposedWrites } from './proposed-writes.ts';
-
-/** Requests to execute as the entries from `firstIndex` on. */
-export interface SequencedBatch {
-  readonly term: number;
-  readonly firstIndex: number;
-  /**
-   * Before it begins request `n`, the writer records `firstTicket + n` in its marker file. That
-   * identifies the request if the writer hangs or dies. Tickets are never used twice, so that the
-   * mark of an earlier batch blames no request of this one.
-   */
-  readonly firstTicket: number;
-  readonly requests: readonly WriteRequest[];
-}
-
-/** The result of one request of a batch. An `unlogged` one changed nothing and has no index. */
-export type SequencedResult = { readonly wallMs: number } & (
-  | {
-      readonly kind: 'entry';
-      readonly data: Uint8Array;
-      /**
-       * Undefined for work done at commit (VACUUM, a load), whose outcome arrives with `applied`.
-       */
-      readonly outcome: Outcome | undefined;
-    }
-  | { readonly kind: 'unlogged'; readonly reply: WriteReply }
-);
-
-/** The reply to a step of a held transaction, and why the transaction is lost, if it is. */
-export type StepDone = (reply: WriteReply, lost?: WriteRefusal) => void;
-
-/**
- * The writer, across process restarts. Calls run in order. Callbacks are asynchronous, and are not
- * called if the process dies first.
- */
-export interface SequencedWriter {
-  /** Applies the log up to `index`, in this process or the next. Reports `applied`. */
-  applyThrough(index: LogIndex): void;
-  /** Executes at least the first request, and leaves the transaction open. */
-  execute(batch: SequencedBatch, done: (results: readonly SequencedResult[]) => void): void;
-  /** Opens a held transaction. */
-  begin(request: WriteRequest, done: StepDone): void;
-  /** Executes statements in the held transaction. */
-  run(request: WriteRequest, done: StepDone): void;
-  /** Turns the held transaction into an executed batch of one request. */
-  finish(batch: SequencedBatch, done: (results: readonly SequencedResult[]) => void): void;
-  /**
-   * Commits the open transaction, which holds exactly these entries. Reports `applied`. Returns
-   * false if the call is postponed, so that a later one would overtake it.
-   */
-  commit(entries: readonly Entry[]): boolean;
-  /** Harmless if no transaction is open. */
-  rollback(): void;
-  /** Kills the process. `writerReady` follows for the next one. */
-  kill(request: WriteRequest, reason: WriteRefusal): void;
-  /** The ticket is still valid after the process has died. */
-  usage(): WriterUsage;
-}
+import { RunningBatch } from './running-batch.ts';
+import type {
+  BatchDone,
+  BeginRequest,
+  CommitRequest,
+  SequencedBatch,
+  SequencedResult,
+  SequencedWriter,
+  StepRequest,
+  WriterRequest,
+} from './writer-requests.ts';
 
 export interface SequencerOptions {
   readonly raft: Pick<Raft, 'softState' | 'lastIndex' | 'proposeAll' | 'proposeBarrier'>;
@@ -107,7 +65,7 @@ export interface SequencerOptions {
   /** Asks for `advance` to be called soon, and for Raft's output to be processed after it. */
   readonly wake: () => void;
   /** Equal for requests with the same SQL and values. */
-  readonly fingerprint: (request: WriteRequest) => string;
+  readonly fingerprint: (request: WriterRequest) => string;
   /** `db.writeMemoryBytes`. */
   readonly residentBytesMax: number;
   /**
@@ -122,46 +80,6 @@ interface Following {
   readonly kind: 'following';
 }
 
-/** The writer runs a batch; nothing of it is in the log. */
-interface Executing {
-  readonly kind: 'executing';
-  readonly term: number;
-  /** The last entry in the database when the writer begins the batch. */
-  readonly baseIndex: number;
-  readonly firstTicket: number;
-  /** `#returnOverdue` may remove the last ones. */
-  writes: readonly PendingWrite[];
-  /**
-   * `queued` requests can return to the queue if the batch is lost. The commit of a `held`
-   * transaction cannot, because the effects of its steps are lost with it.
-   */
-  readonly origin: 'queued' | 'held';
-  /** The request that was running at the last tick, and since when. */
-  running: PendingWrite | undefined;
-  sinceMs: number;
-  watchdog: Watchdog;
-}
-
-/** A client holds the writer for a held transaction. */
-interface Holding {
-  readonly kind: 'holding';
-  readonly term: number;
-  readonly baseIndex: number;
-  /** The request that began the transaction. */
-  readonly holder: PendingWrite;
-  readonly sinceMs: number;
-  readonly watchdog: Watchdog;
-  /** The step that the writer is running. Undefined while it waits for the client. */
-  step: PendingWrite | undefined;
-  lastTickMs: number;
-  /** The total time of its steps. */
-  runningMs: number;
-  /** The total time between its steps during which other requests waited. */
-  blockingMs: number;
-  /** The part of that since its last step. */
-  pauseMs: number;
-}
-
 /** The batch is in the log, and its transaction is open. */
 interface Replicating {
   readonly kind: 'replicating';
@@ -172,22 +90,14 @@ interface Replicating {
   readonly commitsAlone: boolean;
 }
 
-type State = Following | Executing | Holding | Replicating;
+type State = Following | RunningBatch | HeldTransaction | Replicating;
 
 const following: Following = { kind: 'following' };
 const expiryIntervalMs = 100;
 /** Sampling the writer costs more than a small write, and most batches end within this time. */
 const unwatchedMs = 5;
-const barriersMax = 16_384;
-const barrierDeadlineMs = 30_000;
 /** A deposed leader lets a request finish within this time, which is cheaper than a new writer. */
 const deposedGraceMs = 100;
-/**
- * The writer's work for a held transaction earns it pauses, up to a multiple of `blockMsMax`.
- * Sending, parsing and authorizing many rows takes several times as long as executing them, and all
- * of that happens between two steps.
- */
-const earnedPauses = { msPerRunningMs: 10, blockLimitsMax: 4 };
 
 /** Whether the time from proposing a command to applying it counts against its user's share. */
 const chargedUntilApplied: Readonly<Record<CommandKind, boolean>> = {
@@ -206,6 +116,10 @@ const hasLongCommit = ({ write, outcome }: ExecutedWrite): boolean =>
 const queueFull = refused('queue_full', 'too many writes are waiting; try again');
 const waitedTooLong = refused('timeout', 'the writer was busy for too long; try again');
 const writerDied = refused('not_ready', 'the writer process of the leader exited; try again');
+export const rolledBackBySqlite = refused(
+  'transaction_ended',
+  'one of its statements caused a ROLLBACK',
+);
 const crashedTwice = refused(
   'statement_too_expensive',
   'the writer process died twice while executing this write, probably for lack of memory; split it',
@@ -218,13 +132,9 @@ export class Sequencer {
   readonly #queue: FairQueue;
   readonly #proposed = new ProposedWrites();
   readonly #backlogTurn = new BacklogTurn();
-  /** Strong reads. Any entry that is proposed after their arrival serves as their barrier. */
-  readonly #barriers: Respond[] = [];
-  /**
-   * The barriers have waited for a batch that proposed nothing, so they get their own entry next. A
-   * series of writes that are killed or rolled back would otherwise starve strong reads.
-   */
-  #barriersOverdue = false;
+  readonly #barriers = new Barriers(this.#proposed);
+  /** Steps have filled the last batch, so the writes that they displaced run before newer steps. */
+  #stepsGiveWay = false;
   #state: State = following;
   /** The last entry in the database. Undefined while there is no writer. */
   #appliedIndex: number | undefined;
@@ -257,18 +167,18 @@ export class Sequencer {
     let activeCount = 0;
     if (state.kind === 'executing') activeCount = state.writes.length;
     else if (state.kind !== 'following') activeCount = 1;
-    return this.#queue.size + this.#barriers.length + this.#proposed.size + activeCount;
+    return this.#queue.size + this.#barriers.size + this.#proposed.size + activeCount;
   }
 
   /** The request that the writer was executing at the last tick. */
-  get running(): WriteRequest | undefined {
+  get running(): WriterRequest | undefined {
     const state = this.#state;
-    if (state.kind === 'holding') return state.step?.request;
+    if (state.kind === 'holding') return state.call?.request;
     return state.kind === 'executing' ? state.running?.request : undefined;
   }
 
   /** The requests that wait for the writer: in the queue, or in a batch with a slow request. */
-  get waiting(): readonly WriteRequest[] {
+  get waiting(): readonly WriterRequest[] {
     const state = this.#state;
     const batch = state.kind === 'executing' && state.running !== undefined ? state.writes : [];
     return [...batch, ...this.#queue.writes]
@@ -279,7 +189,7 @@ export class Sequencer {
   /** Whether the writer has been sent a batch or a step, and has not replied. */
   get isExecuting(): boolean {
     const state = this.#state;
-    return state.kind === 'executing' || (state.kind === 'holding' && state.step !== undefined);
+    return state.kind === 'executing' || (state.kind === 'holding' && state.call !== undefined);
   }
 
   /** The number of batches and steps that the writer has been sent. */
@@ -305,52 +215,69 @@ export class Sequencer {
     this.#options.wake();
   }
 
-  /** Queues a write. `respond` is called after this node's COMMIT, or with a refusal. */
-  submit(request: WriteRequest, respond: Respond): void {
+  /**
+   * Queues a write, or the commit of a concurrent transaction. `respond` is called after this
+   * node's COMMIT, or with a refusal.
+   */
+  submit(request: PendingEntry['request'], respond: Respond): void {
+    this.#enqueue({ request, respond, queuedMs: this.#now() });
+  }
+
+  /** Queues a step of a concurrent transaction. It runs on committed data, and is never logged. */
+  submitStep(request: StepRequest, respond: PendingStep['respond']): void {
     this.#enqueue({ request, respond, queuedMs: this.#now() });
   }
 
   /** For a strong read: responds when an entry proposed after this call has been applied. */
   submitBarrier(respond: Respond): void {
-    if (this.#barriers.length >= barriersMax) respond(queueFull);
-    else this.#barriers.push(respond);
+    if (!this.#barriers.push(respond)) respond(queueFull);
     this.#options.wake();
   }
 
   /**
-   * Queues the start of a held transaction. Once `respond` gets an outcome, the caller
-   * holds the writer until it calls `commitHeld` or `onLost` is called. It sends one step at a
-   * time.
+   * Queues the start of a held transaction. Unless `respond` gets a refusal, the caller then holds
+   * the writer until it calls `commitHeld` or `onLost` is called. It sends one step at a time.
    */
-  hold(request: WriteRequest, respond: Respond, onLost: (reason: WriteRefusal) => void): void {
+  hold(
+    request: BeginRequest,
+    respond: PendingBegin['respond'],
+    onLost: PendingBegin['onLost'],
+  ): void {
     this.#enqueue({ request, respond, onLost, queuedMs: this.#now() });
   }
 
   /** Executes statements in the held transaction. Their limit applies to all its steps together. */
-  runHeld(request: WriteRequest, respond: Respond): void {
+  runHeld(request: StepRequest, respond: PendingStep['respond']): void {
     const state = this.#requireIdleHold();
     const blocked = this.#queue.blocked(request, this.#now());
     if (blocked !== undefined) {
       respond(blocked);
       return;
     }
-    this.#writer.run(request, this.#beginStep(state, { request, respond, queuedMs: this.#now() }));
+    state.beginStep({ request, respond, queuedMs: this.#now() });
+    this.#startedCount += 1;
+    this.#writer.run(request, (reply) => {
+      if (this.#state !== state) return;
+      const rolledBack = 'rolledBack' in reply && reply.rolledBack ? rolledBackBySqlite : undefined;
+      respond(this.#endCall(state, reply.kind === 'refused' ? reply : rolledBack) ?? reply);
+    });
   }
 
   /** Proposes the held transaction as one entry. This ends it, whatever the reply. */
-  commitHeld(request: WriteRequest, respond: Respond): void {
+  commitHeld(request: CommitRequest, respond: Respond): void {
     const state = this.#requireIdleHold();
     const nowMs = this.#now();
     this.#queue.charge(request.user, nowMs - state.sinceMs, nowMs);
-    this.#execute([{ request, respond, queuedMs: nowMs }], state.term, state.baseIndex, 'held');
+    const write = { request, respond, queuedMs: nowMs };
+    this.#writer.finish(...this.#startBatch([write], state.term, state.baseIndex, 'held'));
   }
 
   /** Rolls the held transaction back, killing a step that runs. Its `onLost` gets `reason`. */
   rollBackHeld(reason: WriteRefusal): void {
     const state = this.#state;
     invariant(state.kind === 'holding', 'only the transaction that holds the writer may roll back');
-    if (state.step === undefined) this.#writer.rollback();
-    else this.#killWriter(state.step.request, reason);
+    if (state.call === undefined) this.#writer.rollback();
+    else this.#killWriter(state.call.request, reason);
     this.#endHold(state, reason);
   }
 
@@ -358,25 +285,23 @@ export class Sequencer {
    * Refuses a request that is not in the log yet, killing it if it runs. False if there is none.
    */
   cancel(requestId: string, reason: WriteRefusal): boolean {
-    const matches = ({ request }: PendingWrite): boolean => request.requestId === requestId;
-    const queued = this.#queue.remove(matches);
-    for (const { respond } of queued) respond(reason);
-    const state = this.#state;
-    if (state.kind === 'holding' && state.step !== undefined && matches(state.step)) {
-      this.rollBackHeld(reason);
-      return true;
-    }
-    const write = state.kind === 'executing' ? state.writes.find(matches) : undefined;
-    if (state.kind !== 'executing' || write === undefined) return queued.length > 0;
-    this.#killWriter(write.request, reason);
-    this.#abortBatch(state, write, reason);
-    return true;
+    return this.#cancel(({ request }) => request.requestId === requestId, reason);
+  }
+
+  /**
+   * The same for a request of a concurrent transaction that has ended. A step of a running batch
+   * changes nothing, so it is not worth a new writer unless it is slow. It then gets its reply.
+   */
+  withdraw(request: WriterRequest, reason: WriteRefusal): void {
+    const isHarmless = request.kind === 'step' && request !== this.running;
+    const matches = (write: PendingWrite): boolean => write.request === request;
+    if (isHarmless) this.#refuseQueued(matches, reason);
+    else this.#cancel(matches, reason);
   }
 
   /** Ends the held transactions whose first request matches, whether they wait or have begun. */
-  cancelHolds(matches: (request: WriteRequest) => boolean, reason: WriteRefusal): void {
-    const queued = this.#queue.remove((write) => beginsHold(write) && matches(write.request));
-    for (const { respond } of queued) respond(reason);
+  cancelHolds(matches: (request: BeginRequest) => boolean, reason: WriteRefusal): void {
+    this.#refuseQueued((write) => beginsHold(write) && matches(write.request), reason);
     const state = this.#state;
     if (state.kind === 'holding' && matches(state.holder.request)) this.rollBackHeld(reason);
   }
@@ -453,7 +378,7 @@ export class Sequencer {
     } else if (state.kind === 'holding') {
       // Likewise, a fault in the previous COMMIT is not that of this transaction.
       const ownFault = wasCommitting ? undefined : fault;
-      this.#chargeIfCrashed(state.step, ownFault);
+      this.#chargeIfCrashed(state.call, ownFault);
       this.#endHold(state, ownFault ?? writerDied);
     } else {
       this.#follow();
@@ -471,13 +396,13 @@ export class Sequencer {
     // followers will apply it. A new leader's log ends with an entry of its own term, so this also
     // waits until the entries of earlier leaders are committed.
     if (writerIndex !== lastIndex) return;
-    const writes = this.#barriersOverdue ? [] : this.#takeBatch();
+    const writes = this.#barriers.areOverdue ? [] : this.#takeBatch();
     // Cleared again as soon as an entry is proposed.
-    this.#barriersOverdue = this.#barriers.length > 0;
+    this.#barriers.areOverdue = this.#barriers.size > 0;
     const [first] = writes;
     if (first === undefined) this.#proposeBarrier();
     else if (beginsHold(first)) this.#beginHold(first, term, lastIndex);
-    else this.#execute(writes, term, lastIndex, 'queued');
+    else this.#writer.execute(...this.#startBatch(this.#stepsFirst(writes), term, lastIndex));
   }
 
   /** Enforces limits and deadlines. Call it every 10 ms or so. */
@@ -503,7 +428,11 @@ export class Sequencer {
   /** How long the writer has been working on its current request. */
   #runningMs(nowMs: number): number {
     const state = this.#state;
-    if (state.kind === 'holding') return state.runningMs;
+    if (state.kind === 'holding') {
+      // A user with a limit of its own, as for a migration, may also pause for that long.
+      const isOneWrite = (state.holder.request.pausesMs ?? 0) > this.#options.blockMsMax;
+      return isOneWrite ? nowMs - state.sinceMs : state.runningMs;
+    }
     if (state.kind === 'executing') return state.running === undefined ? 0 : nowMs - state.sinceMs;
     return this.#maintenance === undefined ? 0 : nowMs - this.#maintenance.sinceMs;
   }
@@ -512,7 +441,7 @@ export class Sequencer {
    * Returns a `respond` that charges the user for the time until the entry is applied. Maintenance
    * does its work only then, so a user could otherwise occupy the writer with VACUUM for free.
    */
-  #timeMaintenance({ request, respond }: PendingWrite): Respond {
+  #timeMaintenance({ request, respond }: PendingEntry): Respond {
     const sinceMs = this.#now();
     this.#maintenance = { sinceMs };
     return (reply) => {
@@ -529,6 +458,27 @@ export class Sequencer {
     else write.respond(queueFull);
   }
 
+  /** Returns whether there were any. */
+  #refuseQueued(matches: (write: PendingWrite) => boolean, reason: WriteRefusal): boolean {
+    const queued = this.#queue.remove(matches);
+    for (const { respond } of queued) respond(reason);
+    return queued.length > 0;
+  }
+
+  #cancel(matches: (write: PendingWrite) => boolean, reason: WriteRefusal): boolean {
+    const wasQueued = this.#refuseQueued(matches, reason);
+    const state = this.#state;
+    if (state.kind === 'holding' && state.call !== undefined && matches(state.call)) {
+      this.rollBackHeld(reason);
+      return true;
+    }
+    const write = state.kind === 'executing' ? state.writes.find(matches) : undefined;
+    if (state.kind !== 'executing' || write === undefined) return wasQueued;
+    this.#killWriter(write.request, reason);
+    this.#abortBatch(state, write, reason);
+    return true;
+  }
+
   #takeBatch(): readonly PendingWrite[] {
     if (this.#queue.size === 0 || this.#pausedSinceMs !== undefined) return [];
     const nowMs = this.#now();
@@ -536,46 +486,51 @@ export class Sequencer {
     const batch = this.#queue.takeBatch(nowMs);
     if (holds !== undefined) this.#queue.putBack(holds);
     return batch.filter((write) => {
-      const refusal = isOverdue(write, nowMs)
-        ? waitedTooLong
-        : this.#queue.blocked(write.request, nowMs);
+      const refusal = this.#objectionTo(write, nowMs);
       if (refusal !== undefined) write.respond(refusal);
       return refusal === undefined;
     });
   }
 
-  #execute(
-    writes: readonly PendingWrite[],
+  #objectionTo(write: PendingWrite, nowMs: number): WriteRefusal | undefined {
+    const { term } = write.request;
+    if (term !== undefined && !this.#isLeaderIn(term)) return notLeader;
+    return isOverdue(write, nowMs) ? waitedTooLong : this.#queue.blocked(write.request, nowMs);
+  }
+
+  /** A step must not see the entries of its batch, which Raft may never commit. */
+  #stepsFirst(batch: readonly PendingWrite[]): readonly BatchedWrite[] {
+    const steps = batch.filter(isStep);
+    const entries = batch.filter(
+      (write): write is PendingEntry => !isStep(write) && !beginsHold(write),
+    );
+    if (!this.#stepsGiveWay || entries.length === 0) return [...steps, ...entries];
+    this.#queue.putBack(steps);
+    return entries;
+  }
+
+  /** Returns the arguments for the writer. */
+  #startBatch<Write extends BatchedWrite>(
+    writes: readonly Write[],
     term: number,
     baseIndex: number,
-    origin: Executing['origin'],
-  ): void {
+    origin: RunningBatch['origin'] = 'queued',
+  ): [SequencedBatch<Write['request']>, BatchDone] {
     const firstTicket = this.#nextTicket;
     this.#nextTicket += writes.length;
     this.#startedCount += 1;
-    const state: Executing = {
-      kind: 'executing',
-      term,
-      baseIndex,
-      firstTicket,
-      writes,
-      origin,
-      running: undefined,
-      sinceMs: this.#now(),
-      watchdog: new Watchdog(this.#options.residentBytesMax),
-    };
+    const start = { term, baseIndex, firstTicket, origin };
+    const state = new RunningBatch(writes, start, this.#now(), this.#options.residentBytesMax);
     this.#state = state;
     const requests = writes.map(({ request }) => request);
-    const batch = { term, firstIndex: baseIndex + 1, firstTicket, requests };
-    const done = (results: readonly SequencedResult[]): void => {
+    const done: BatchDone = (results) => {
       // The batch may have been aborted while this reply was on its way.
       if (this.#state === state) this.#onExecuted(state, results);
     };
-    if (state.origin === 'held') this.#writer.finish(batch, done);
-    else this.#writer.execute(batch, done);
+    return [{ term, firstIndex: baseIndex + 1, firstTicket, requests }, done];
   }
 
-  #onExecuted(state: Executing, results: readonly SequencedResult[]): void {
+  #onExecuted(state: RunningBatch, results: readonly SequencedResult[]): void {
     const { term, writes } = state;
     if (!this.#isLeaderIn(term)) {
       this.#rollBack();
@@ -585,7 +540,7 @@ export class Sequencer {
     // Configuration entries and content checks do not wait for the writer, so one may have taken an
     // index that this batch was executed for. Its transaction would then commit a wrong position.
     const displaced = this.#raft.lastIndex !== state.baseIndex;
-    // A request that `#returnOverdue` has removed must not be proposed, even if it has run.
+    // A request that `takeWaitingIfOverdue` has removed must not be proposed, even if it has run.
     const ranRemovedWrite = results.length > writes.length;
     if ((displaced || ranRemovedWrite) && state.origin === 'queued') {
       this.#queue.putBack(writes);
@@ -593,17 +548,43 @@ export class Sequencer {
       return;
     }
     // The writer may end a batch early.
-    this.#queue.putBack(writes.slice(results.length));
+    const unbegun = writes.slice(results.length);
+    this.#queue.putBack(unbegun);
+    this.#stepsGiveWay = results.at(-1)?.kind === 'step' && !unbegun.every(isStep);
+    const { finished, replies } = this.#account(writes, results);
+    // Without an entry the writer is idle already.
+    if (finished.length === 0) this.#follow();
+    else this.#replicate(state, finished, displaced);
+    // A reply can make its transaction call the sequencer, which must have left this batch by then.
+    for (const reply of replies) reply();
+  }
+
+  /** Charges the users of a batch, and separates its entries from the requests that are done. */
+  #account(writes: readonly BatchedWrite[], results: readonly SequencedResult[]) {
     const nowMs = this.#now();
     const finished: ExecutedWrite[] = [];
+    const replies: (() => void)[] = [];
+    /** Replays are charged in sum, because each may be too short to count. */
+    const replayMs = new Map<string, number>();
     for (const [offset, result] of results.entries()) {
       const write = writes[offset];
       invariant(write !== undefined, 'the writer must execute only the requests it was sent');
-      this.#queue.charge(write.request.user, result.wallMs, nowMs);
-      if (result.kind === 'unlogged') write.respond(result.reply);
-      else finished.push({ write, data: result.data, outcome: result.outcome });
+      const { kind, user } = write.request;
+      if (kind === 'write') this.#queue.charge(user, result.wallMs, nowMs);
+      else replayMs.set(user, (replayMs.get(user) ?? 0) + result.wallMs);
+      if (isStep(write)) {
+        invariant(result.kind === 'step', 'a step is never logged');
+        replies.push(() => write.respond(result.reply));
+      } else if (result.kind === 'unlogged') replies.push(() => write.respond(result.reply));
+      else if (result.kind === 'entry') finished.push({ write, ...result });
     }
-    const entries = finished.length === 0 ? [] : this.#propose(finished);
+    for (const [user, wallMs] of replayMs) this.#queue.charge(user, wallMs, nowMs);
+    return { finished, replies };
+  }
+
+  #replicate(state: RunningBatch, finished: readonly ExecutedWrite[], displaced: boolean): void {
+    const { term } = state;
+    const entries = this.#propose(finished);
     const { lastIndex } = this.#raft;
     // Following the COMMIT of a held transaction would be safe, but it lowers the rate of an
     // application's transactions (`npm run bench -- application`).
@@ -626,87 +607,40 @@ export class Sequencer {
     const nowMs = this.#now();
     const entries = finished.map(({ write, data, outcome }, offset): Entry => {
       const { request } = write;
-      const isTimed = chargedUntilApplied[commandKindOf(request.command)];
+      const isWrite = request.kind === 'write';
+      const isTimed = isWrite && chargedUntilApplied[commandKindOf(request.command)];
       const respond = isTimed ? this.#timeMaintenance(write) : write.respond;
       const index = logIndex(proposed.index + offset);
       const expiresMs = nowMs + request.deadlineMs;
-      this.#proposed.add({ index, term, respond, outcome, render: request.render, expiresMs });
+      const render = isWrite ? request.render : 0;
+      this.#proposed.add({ index, term, respond, outcome, render, expiresMs });
       return { index, term, kind: 'command', data };
     });
-    this.#attachBarriers(proposed);
+    this.#barriers.attach(proposed, nowMs);
     return entries;
   }
 
   #proposeBarrier(): void {
-    if (this.#barriers.length === 0) return;
+    if (this.#barriers.size === 0) return;
     const proposed = this.#raft.proposeBarrier();
-    if (proposed.kind === 'accepted') this.#attachBarriers(proposed);
-    else this.#refuseBarriers(backendRefusalOf(proposed.refusal));
+    if (proposed.kind === 'accepted') this.#barriers.attach(proposed, this.#now());
+    else this.#barriers.refuse(backendRefusalOf(proposed.refusal));
   }
 
-  #attachBarriers({ index, term }: EntryId): void {
-    this.#barriersOverdue = false;
-    for (const respond of this.#barriers.splice(0)) {
-      const expiresMs = this.#now() + barrierDeadlineMs;
-      this.#proposed.add({ index, term, respond, outcome: noResults, render: 0, expiresMs });
-    }
-  }
-
-  #refuseBarriers(reason: WriteRefusal): void {
-    this.#barriersOverdue = false;
-    for (const respond of this.#barriers.splice(0)) respond(reason);
-  }
-
-  /** Undefined if the writer has not begun the batch: it may be at a COMMIT or a checkpoint. */
-  #findRunningWrite(state: Executing, { ticket }: WriterUsage): PendingWrite | undefined {
-    return state.writes[state.origin === 'held' ? 0 : ticket - state.firstTicket];
-  }
-
-  #watchBatch(state: Executing, nowMs: number): void {
+  #watchBatch(state: RunningBatch, nowMs: number): void {
     if (nowMs - state.sinceMs < unwatchedMs) return;
-    const usage = this.#writer.usage();
-    const running = this.#findRunningWrite(state, usage);
-    if (running !== state.running) {
-      // Limits apply to each request, so one must not inherit the time of those before it.
-      state.running = running;
-      state.sinceMs = nowMs;
-      state.watchdog = new Watchdog(this.#options.residentBytesMax);
-    }
-    const write = running ?? state.writes[0];
-    invariant(write !== undefined, 'a batch must not be empty');
+    let reason = state.observe(this.#writer.usage(), nowMs);
     const wallMs = nowMs - state.sinceMs;
-    if (running !== undefined) {
-      // After a slow request the rest of the batch returns to the queue, and must not expire there
-      // because of this wait.
-      for (const other of state.writes) extendDeadline(other, wallMs);
-      if (wallMs >= expiryIntervalMs) this.#returnOverdue(state, running, nowMs);
-    }
-    // Until the writer reaches the batch, its CPU time and memory belong to earlier work.
-    let reason =
-      running === undefined
-        ? checkWallTime(wallMs, write.request.limit)
-        : state.watchdog.check(usage, wallMs, write.request.limit);
+    if (wallMs >= expiryIntervalMs) this.#queue.putBack(state.takeWaitingIfOverdue(nowMs));
     if (!this.#isLeaderIn(state.term) && wallMs > deposedGraceMs) reason ??= notLeader;
     if (reason === undefined) return;
-    this.#killWriter(write.request, reason);
-    this.#abortBatch(state, write, reason);
-  }
-
-  /**
-   * The writer ends a batch after a slow request, so those behind it are only waiting. If one of
-   * them is overdue, they return to the queue at once, where that one gets its refusal in time.
-   */
-  #returnOverdue(state: Executing, slow: PendingWrite, nowMs: number): void {
-    const begunCount = state.writes.indexOf(slow) + 1;
-    const waiting = state.writes.slice(begunCount);
-    if (!waiting.some((write) => isOverdue(write, nowMs))) return;
-    state.writes = state.writes.slice(0, begunCount);
-    this.#queue.putBack(waiting);
+    this.#killWriter(state.culprit.request, reason);
+    this.#abortBatch(state, state.culprit, reason);
   }
 
   /** Aborts a batch during which the writer died, and decides whether its request is refused. */
-  #blameRunningWrite(state: Executing, fault: WriteRefusal | undefined): void {
-    const write = this.#findRunningWrite(state, this.#writer.usage());
+  #blameRunningWrite(state: RunningBatch, fault: WriteRefusal | undefined): void {
+    const write = state.findRunning(this.#writer.usage());
     this.#chargeIfCrashed(write, fault);
     if (fault !== undefined || state.origin === 'held') {
       this.#abortBatch(state, write ?? state.writes[0], fault ?? writerDied);
@@ -728,12 +662,12 @@ export class Sequencer {
   }
 
   /** The charge is made in `writerReady`, when the duration is known. */
-  #chargeForRestart({ user }: WriteRequest): void {
+  #chargeForRestart({ user }: WriterRequest): void {
     this.#recovery = { user, sinceMs: this.#now() };
   }
 
   /** Handles a batch lost with the writer: refuses `culprit` and requeues the other requests. */
-  #abortBatch(state: Executing, culprit: PendingWrite | undefined, reason: WriteRefusal): void {
+  #abortBatch(state: RunningBatch, culprit: PendingWrite | undefined, reason: WriteRefusal): void {
     const nowMs = this.#now();
     this.#queue.putBack(state.writes.filter((write) => write !== culprit));
     if (state.running !== undefined) {
@@ -747,7 +681,7 @@ export class Sequencer {
     culprit?.respond(reason);
   }
 
-  #blockIfExpensive(request: WriteRequest, { code, message }: WriteRefusal): void {
+  #blockIfExpensive(request: WriterRequest, { code, message }: WriteRefusal): void {
     if (code === 'statement_too_expensive') this.#queue.block(request, message, this.#now());
   }
 
@@ -756,108 +690,81 @@ export class Sequencer {
     this.#committingIndex = undefined;
   }
 
-  #killWriter(request: WriteRequest, reason: WriteRefusal): void {
+  #killWriter(request: WriterRequest, reason: WriteRefusal): void {
     this.#forgetWriter();
     this.#chargeForRestart(request);
     this.#writer.kill(request, reason);
   }
 
-  #beginHold(holder: PendingWrite, term: number, baseIndex: number): void {
-    const nowMs = this.#now();
-    const state: Holding = {
-      kind: 'holding',
-      term,
-      baseIndex,
-      holder,
-      sinceMs: nowMs,
-      watchdog: new Watchdog(this.#options.residentBytesMax),
-      step: undefined,
-      lastTickMs: nowMs,
-      runningMs: 0,
-      blockingMs: 0,
-      pauseMs: 0,
-    };
+  #beginHold(holder: PendingBegin, term: number, baseIndex: number): void {
+    const { residentBytesMax } = this.#options;
+    const state = new HeldTransaction(holder, { term, baseIndex }, this.#now(), residentBytesMax);
     this.#state = state;
-    this.#writer.begin(holder.request, this.#beginStep(state, holder));
+    this.#startedCount += 1;
+    this.#writer.begin(holder.request, () => {
+      if (this.#state === state) holder.respond(this.#endCall(state));
+    });
   }
 
-  #requireIdleHold(): Holding {
+  #requireIdleHold(): HeldTransaction {
     const state = this.#state;
     invariant(
-      state.kind === 'holding' && state.step === undefined,
+      state.kind === 'holding' && state.call === undefined,
       'a transaction must run one step at a time',
     );
     return state;
   }
 
-  #beginStep(state: Holding, step: PendingWrite): StepDone {
-    state.step = step;
-    state.pauseMs = 0;
-    this.#startedCount += 1;
-    return (reply, lost) => {
-      if (this.#state !== state) return;
-      state.step = undefined;
-      const deposed = this.#isLeaderIn(state.term) ? undefined : notLeader;
-      const reason = deposed ?? lost;
-      if (reason !== undefined) this.rollBackHeld(reason);
-      step.respond(deposed ?? reply);
-    };
+  /**
+   * Takes note that the writer has replied. Returns a refusal if this node was deposed meanwhile.
+   *
+   * @param lost why the reply ends the transaction, if it does
+   */
+  #endCall(state: HeldTransaction, lost?: WriteRefusal): WriteRefusal | undefined {
+    state.call = undefined;
+    const deposed = this.#isLeaderIn(state.term) ? undefined : notLeader;
+    const reason = deposed ?? lost;
+    if (reason !== undefined) this.rollBackHeld(reason);
+    return deposed;
   }
 
-  #watchHold(state: Holding, nowMs: number): void {
-    const elapsedMs = nowMs - state.lastTickMs;
-    state.lastTickMs = nowMs;
-    if (state.step === undefined) {
-      this.#watchIdleHold(state, elapsedMs);
-    } else {
-      state.runningMs += elapsedMs;
-      this.#watchStep(state, state.step, nowMs);
-    }
-  }
-
-  #watchStep(state: Holding, step: PendingWrite, nowMs: number): void {
-    const { request, queuedMs } = step;
-    // BEGIN has waited in the queue, which is not running time.
-    const stepMs = nowMs - Math.max(queuedMs, state.sinceMs);
-    if (!this.#isLeaderIn(state.term) && stepMs > deposedGraceMs) {
-      this.rollBackHeld(notLeader);
+  #watchHold(state: HeldTransaction, nowMs: number): void {
+    const othersWait = this.#queue.size > 0 || this.#barriers.size > 0;
+    state.tick(nowMs, othersWait);
+    if (state.call !== undefined) {
+      this.#watchCall(state, state.call, nowMs);
       return;
     }
-    // The writer may still be at the previous COMMIT, whose CPU time and memory must not count
-    // against this transaction.
-    const mayBeAtEarlierWork = step === state.holder || this.#committingIndex !== undefined;
-    const reason = mayBeAtEarlierWork
-      ? checkWallTime(state.runningMs, request.limit)
-      : state.watchdog.check(this.#writer.usage(), state.runningMs, request.limit);
+    const reason = othersWait ? state.checkPauses(this.#options.blockMsMax) : undefined;
     if (reason === undefined) return;
-    // The limit covers all steps, so the one that crosses it may be harmless. Blocking that SQL
-    // would fail the user's other transactions too.
-    const isMainCost = stepMs > state.runningMs / 2;
-    if (isMainCost) this.#blockIfExpensive(request, reason);
+    this.#queue.deferHolds(state.holder.request.user);
     this.rollBackHeld(reason);
   }
 
-  /** A client's pause between two steps harms only requests that wait, so it counts only then. */
-  #watchIdleHold(state: Holding, elapsedMs: number): void {
-    if (this.#queue.size === 0 && this.#barriers.length === 0) return;
-    state.blockingMs += elapsedMs;
-    state.pauseMs += elapsedMs;
-    const { blockMsMax } = this.#options;
-    const { msPerRunningMs, blockLimitsMax } = earnedPauses;
-    const earnedMs = Math.min(msPerRunningMs * state.runningMs, blockLimitsMax * blockMsMax);
-    if (state.pauseMs <= blockMsMax && state.blockingMs <= blockMsMax + earnedMs) return;
-    const limitMs = blockMsMax + (state.pauseMs > blockMsMax ? 0 : Math.floor(earnedMs));
-    const message = `it kept other writes waiting for more than ${limitMs} ms (db.transactionBlockMs)`;
-    this.#queue.deferHolds(state.holder.request.user);
-    this.rollBackHeld(refused('timeout', message));
+  #watchCall(state: HeldTransaction, call: PendingBegin | PendingStep, nowMs: number): void {
+    // BEGIN has waited in the queue, which is not running time.
+    const callMs = nowMs - Math.max(call.queuedMs, state.sinceMs);
+    if (!this.#isLeaderIn(state.term) && callMs > deposedGraceMs) {
+      this.rollBackHeld(notLeader);
+      return;
+    }
+    // The writer may still be at the previous COMMIT.
+    const mayBeAtEarlierWork = call === state.holder || this.#committingIndex !== undefined;
+    const reason = state.checkCall(call, mayBeAtEarlierWork ? undefined : this.#writer.usage());
+    if (reason === undefined) return;
+    // The limit covers all steps, so the one that crosses it may be harmless. Blocking that SQL
+    // would fail the user's other transactions too.
+    const isMainCost = callMs > state.runningMs / 2;
+    if (isMainCost) this.#blockIfExpensive(call.request, reason);
+    this.rollBackHeld(reason);
   }
 
-  #endHold({ holder, step, sinceMs }: Holding, reason: WriteRefusal): void {
+  #endHold({ holder, call, sinceMs }: HeldTransaction, reason: WriteRefusal): void {
     const nowMs = this.#now();
     this.#queue.charge(holder.request.user, nowMs - sinceMs, nowMs);
     this.#follow();
-    holder.onLost?.(reason);
-    step?.respond(reason);
+    holder.onLost(reason);
+    call?.respond(reason);
   }
 
   /**
@@ -870,11 +777,11 @@ export class Sequencer {
   #checkLeadership(): void {
     const state = this.#state;
     if (state.kind === 'replicating' && !this.#isLeaderIn(state.term)) this.#rollBack();
-    const isIdleHold = state.kind === 'holding' && state.step === undefined;
+    const isIdleHold = state.kind === 'holding' && state.call === undefined;
     if (isIdleHold && !this.#isLeaderIn(state.term)) this.rollBackHeld(notLeader);
     if (this.#raft.softState.role === 'leader' || this.size === 0) return;
-    for (const { respond } of this.#queue.remove(() => true)) respond(notLeader);
-    this.#refuseBarriers(notLeader);
+    this.#refuseQueued(() => true, notLeader);
+    this.#barriers.refuse(notLeader);
   }
 
   #isLeaderIn(term: number): boolean {
@@ -902,7 +809,7 @@ export class Sequencer {
 
 /** A request with the data of its entry. */
 interface ExecutedWrite {
-  readonly write: PendingWrite;
+  readonly write: PendingEntry;
   readonly data: Uint8Array;
   readonly outcome: Outcome | undefined;
 }

@@ -3,8 +3,7 @@
 // Entries are built here, from the node's requests and the writer's findings.
 // See "A write" in docs/internals/architecture.md.
 
-import { createHash } from 'node:crypto';
-import { invariant, unreachable } from '#base/invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import type { Clock } from '#base/io/clock.ts';
 import type { Random } from '#base/io/random.ts';
 import { payloadBytesMax } from '#base/limits.ts';
@@ -14,20 +13,19 @@ import type { ReportedResult } from '#db/workers/writer/reported-result.ts';
 import type { WriterUsage } from '#db/workers/writer/watchdog.ts';
 import { onResult, type WriterProcess } from '#db/workers/writer/writer-process.ts';
 import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
-import type { HeldBegin, RefusedRequest } from '#db/writer/writer.ts';
-import { partOfStep } from '#protocol/bulk-step.ts';
-import { decodeCommand, decodeCommandHeader, encodeCommand } from '#protocol/command-codec.ts';
-import { commandKindOf } from '#protocol/command-kind.ts';
+import type { BatchRequest, RefusedRequest, StepResult, TriedStep } from '#db/writer/writer.ts';
+import { encodeCommand } from '#protocol/command-codec.ts';
 import {
   type EntryInputs,
   entryBytesMax,
   proposalOf,
-  transactionCommandOf,
+  type TransactionCommit,
+  type TransactionStart,
 } from '#protocol/entry-data.ts';
-import { noResults } from '#protocol/outcome.ts';
 import { encodeProposal } from '#protocol/proposal.ts';
 import { slabAllocator } from '#protocol/slab-allocator.ts';
 import {
+  type QueuedRequest,
   refused,
   type TimeLimit,
   type WriteRefusal,
@@ -39,15 +37,24 @@ import type { Entry, LogIndex } from '#raft/types.ts';
 import type { DurableLog } from '#replication/raft-log/durable-log.ts';
 import { ApplyFeed } from './apply-feed.ts';
 import type { ConfigurationStore } from './configuration-store.ts';
+import { fingerprintOf } from './fingerprint.ts';
+import { userLimitName } from './held-transaction.ts';
 import type { RaftDriver } from './raft-driver.ts';
-import {
-  type SequencedBatch,
-  type SequencedResult,
-  type SequencedWriter,
-  Sequencer,
-  type StepDone,
-} from './sequencer.ts';
+import { Sequencer } from './sequencer.ts';
+import { TransactionRecord } from './transaction-record.ts';
 import type { WriterSample } from './writer-activity.ts';
+import type {
+  BatchDone,
+  BatchedRequest,
+  BeginRequest,
+  CommitRequest,
+  SequencedBatch,
+  SequencedResult,
+  SequencedWriter,
+  StepReply,
+  StepRequest,
+  WriterRequest,
+} from './writer-requests.ts';
 
 const tickMs = 10;
 const seedBytes = 16;
@@ -72,7 +79,7 @@ export interface WriteTimeouts {
 }
 
 /** A write as an API server or the node itself submits it. */
-export type SubmittedWrite = Omit<WriteRequest, 'limit' | 'long'> & WriteTimeouts;
+export type SubmittedWrite = Omit<WriteRequest, 'kind' | 'limit' | 'long' | 'term'> & WriteTimeouts;
 
 export interface WritePathOptions {
   readonly raft: Raft;
@@ -91,19 +98,6 @@ export interface WritePathOptions {
   readonly log: Pick<Logger, 'info' | 'warn'>;
 }
 
-/**
- * The node's own record of the held transaction. The entry is built from this and not from
- * the writer's report, so that a hijacked writer cannot add or change a statement.
- */
-interface HeldTransaction {
-  readonly begin: HeldBegin;
-  /** The commands of the steps that did more than read. */
-  readonly steps: Uint8Array[];
-  stepBytes: number;
-  /** Monotonic time. */
-  readonly sinceMs: number;
-}
-
 export class WritePath implements SequencedWriter {
   readonly sequencer: Sequencer;
   readonly feed: ApplyFeed;
@@ -112,7 +106,8 @@ export class WritePath implements SequencedWriter {
   readonly kills = new Map<string, number>([['statement_too_expensive', 0]]);
   readonly #options: WritePathOptions;
   #seeds: Uint8Array = new Uint8Array(0);
-  #held: HeldTransaction | undefined;
+  /** Of the transaction that holds the writer. The time is monotonic. */
+  #held: { readonly digestsRows: boolean; readonly sinceMs: number } | undefined;
   /** When the writer was last sent work, in monotonic time. */
   #sentMs = 0;
   /**
@@ -152,8 +147,7 @@ export class WritePath implements SequencedWriter {
       log,
     });
     driver.on('commit', (index) => sequencer.committed(index));
-    driver.on('role', ({ role }) => {
-      if (role === 'leader') return;
+    this.onDeposed(() => {
       sequencer.advance();
       supervisor.dropSpare();
     });
@@ -167,6 +161,10 @@ export class WritePath implements SequencedWriter {
     return this.#options.raft.commitIndex;
   }
 
+  get term(): number {
+    return this.#options.raft.softState.term;
+  }
+
   /** Queues a write. Resolves after this node's COMMIT, or with a refusal. */
   submit(write: SubmittedWrite): Promise<WriteReply> {
     return new Promise((resolve) =>
@@ -177,20 +175,35 @@ export class WritePath implements SequencedWriter {
     );
   }
 
-  /** Converts a write to a request for the sequencer, with the time limit that applies to it. */
+  /** Converts a write to a request for the sequencer. */
   requestOf(write: SubmittedWrite): WriteRequest {
-    return {
-      user: write.user,
-      requestId: write.requestId,
-      command: write.command,
-      render: write.render,
-      limit: this.#limitOf(write),
-      long: write.long,
-      deadlineMs: write.deadlineMs,
-      startWithinMs: write.startWithinMs,
-      isBulk: write.isBulk,
-      attempt: write.attempt,
-    };
+    const { command, render } = write;
+    return { kind: 'write', command, render, ...this.queuedOf(write, write) };
+  }
+
+  /** What any request for the sequencer has, with the time limit that applies to it. */
+  queuedOf(
+    { user, requestId, deadlineMs, startWithinMs }: Omit<QueuedRequest, 'limit' | 'long'>,
+    timeouts: WriteTimeouts,
+  ): QueuedRequest {
+    const limit = this.#limitOf(timeouts);
+    return { user, requestId, limit, long: timeouts.long, deadlineMs, startWithinMs };
+  }
+
+  /** The record for a new transaction. */
+  recordOf(identity: Pick<TransactionStart, 'id' | 'user' | 'foreignKeys'>): TransactionRecord {
+    return new TransactionRecord(identity, () => ({
+      timeMs: this.#options.clock.wallMs(),
+      // A view would keep all seeds of its draw in memory, and each call would send them along.
+      seed: new Uint8Array(this.#nextSeed()),
+    }));
+  }
+
+  /** Calls `listener` whenever this node has another role than the leader's. */
+  onDeposed(listener: () => void): void {
+    this.#options.driver.on('role', ({ role }) => {
+      if (role !== 'leader') listener();
+    });
   }
 
   /** A writer that waits for a quorum, or for the next step of a transaction, has nothing to do. */
@@ -217,105 +230,76 @@ export class WritePath implements SequencedWriter {
     this.feed.committed(index);
   }
 
-  execute(batch: SequencedBatch, done: (results: readonly SequencedResult[]) => void): void {
+  execute(batch: SequencedBatch, done: BatchDone): void {
     const { term, firstIndex, firstTicket } = batch;
     const timeMs = this.#options.clock.wallMs();
-    const requests = batch.requests.map(({ command, render }, offset) => ({
-      ticket: firstTicket + offset,
-      timeMs,
-      seed: this.#nextSeed(),
-      command,
-      render,
-    }));
+    const requests = batch.requests.map((request, offset) =>
+      this.#batchRequestOf(request, firstTicket + offset, timeMs),
+    );
     const digestsRows = this.#options.hasMixedEngines();
     const writer = this.#writerForCall();
     const clusterTimeMs = this.feed.clusterClock.nowMs();
     const call = writer.calls.execute({ term, firstIndex, requests, digestsRows, clusterTimeMs });
     onResult(call, (reported) => {
       const elapsedMs = this.#elapsedMs(this.#sentMs);
-      const results = reported.map((result, offset) => {
-        const request = requests[offset];
-        invariant(request !== undefined, 'the channel checks the number of results');
-        const { seed, command } = request;
-        const inputs = { timeMs, clusterTimeMs, seed, engine: this.#engine, command };
+      const results = reported.map((result, offset): SequencedResult => {
+        const [request, sent] = [batch.requests[offset], requests[offset]];
+        invariant(request !== undefined && sent !== undefined, 'the channel counts the results');
+        if (request.kind === 'step') {
+          invariant(result.kind !== 'executed', 'the channel checks the kind of each result');
+          const wallMs = Math.min(result.wallMs, elapsedMs);
+          return { kind: 'step', reply: stepReplyFrom(result), wallMs };
+        }
+        invariant(result.kind !== 'tried' && result.kind !== 'needs-writer', 'the channel checks');
+        const times = { timeMs, clusterTimeMs, engine: this.#engine };
+        const inputs = (): EntryInputs => {
+          if (request.kind === 'commit') return transactionInputsOf(request, times);
+          invariant('command' in sent, 'a write is sent with its command');
+          return { seed: sent.seed, command: sent.command, ...times };
+        };
         return sequencedResultFrom(result, elapsedMs, inputs, digestsRows);
       });
       reportResults(writer, results, done);
     });
   }
 
-  /** The command has no statements: it names the transaction. */
-  begin({ command, user }: WriteRequest, done: StepDone): void {
-    const { interactive, foreignKeys } = decodeCommand(command);
-    invariant(interactive !== undefined, 'a held transaction must have an id');
-    const begin = {
-      id: interactive.id,
-      user,
-      timeMs: this.#options.clock.wallMs(),
-      seed: this.#nextSeed(),
-      digestsRows: this.#options.hasMixedEngines(),
-      ...(foreignKeys !== undefined && { foreignKeys }),
-    };
-    this.#held = { begin, steps: [], stepBytes: 0, sinceMs: this.#options.clock.monotonicMs() };
-    this.#writerForCall().notify.beginHeld(begin);
+  begin({ transaction }: BeginRequest, done: () => void): void {
+    const digestsRows = this.#options.hasMixedEngines();
+    this.#held = { digestsRows, sinceMs: this.#options.clock.monotonicMs() };
+    this.#writerForCall().notify.beginHeld({ ...transaction.start, digestsRows });
     // BEGIN has no result, and the writer serves calls in order, so waiting for a reply would only
     // keep the writer reserved for longer. The sequencer expects `done` after this call returns.
-    queueMicrotask(() => done({ kind: 'outcome', index: 0, outcome: noResults }));
+    queueMicrotask(done);
   }
 
-  run({ command, render, isBulk }: WriteRequest, done: StepDone): void {
-    const held = this.#requireHeld();
+  run({ transaction, step }: StepRequest, done: (reply: StepReply) => void): void {
     const writer = this.#writerForCall();
-    const step = {
-      ticket: heldTicket,
-      command,
-      render,
-      isBulk,
-      clusterTimeMs: this.feed.clusterClock.nowMs(),
-    };
-    onResult(writer.calls.stepHeld(step), (result) => {
-      if (result.kind === 'ran' && !result.onlyReads) {
-        // The command is a view of a larger chunk from the pipe. Without a copy, that whole chunk
-        // would stay in memory until the transaction ends.
-        const logged = result.logged === undefined ? command : partOfStep(command, result.logged);
-        held.steps.push(Buffer.from(logged));
-        held.stepBytes += logged.length;
-      }
-      if (held.stepBytes > payloadBytesMax) {
-        // An honest writer refuses the step that exceeds the limit.
-        writer.reject('a result for too large a transaction');
-      } else if (result.kind === 'stale') {
-        done(staleReply(result.schemaIndex));
-      } else if (result.kind === 'refused') {
-        // The writer has rolled back, so this is also why the transaction is lost.
-        const refusal = refusalFrom(result);
-        done(refusal, refusal);
-      } else {
-        const { json, schemaPrefix, rolledBack, costs } = result;
-        const outcome = { kind: 'results', json, error: '', microseconds: 0, costs } as const;
-        const lost = rolledBack ? rolledBackBySqlite : undefined;
-        done({ kind: 'outcome', index: 0, outcome, schemaPrefix }, lost);
-      }
+    const clusterTimeMs = this.feed.clusterClock.nowMs();
+    const replayed = transaction.takeReplayed();
+    const call = writer.calls.stepHeld({ ticket: heldTicket, clusterTimeMs, replayed, ...step });
+    onResult(call, (result) => {
+      // An honest writer refuses the step that exceeds the limit.
+      const isTooLarge = result.kind === 'ran' && transaction.loggedBytes > payloadBytesMax;
+      if (isTooLarge) writer.reject('a result for too large a transaction');
+      else done(stepReplyFrom(result));
     });
   }
 
-  /** The command has no statements: it carries the idempotency key of the commit. */
-  finish(batch: SequencedBatch, done: (results: readonly SequencedResult[]) => void): void {
-    const [request] = batch.requests;
+  finish({ term, requests: [request] }: SequencedBatch<CommitRequest>, done: BatchDone): void {
     invariant(request !== undefined, 'a batch must not be empty');
-    const { idempotency, requestId } = decodeCommand(request.command);
-    const commit = { requestId, ...(idempotency && { idempotency }) };
-    const { begin, steps, sinceMs } = this.#requireHeld();
+    invariant(this.#held !== undefined, 'a commit must follow the start of its transaction');
+    const { digestsRows, sinceMs } = this.#held;
     this.#held = undefined;
-    const timeMs = this.#options.clock.wallMs();
     const writer = this.#writerForCall();
-    const clusterTimeMs = this.feed.clusterClock.nowMs();
-    const finish = { ticket: heldTicket, term: batch.term, timeMs, clusterTimeMs, ...commit };
+    const times = {
+      timeMs: this.#options.clock.wallMs(),
+      clusterTimeMs: this.feed.clusterClock.nowMs(),
+    };
+    const finish = { ticket: heldTicket, term, ...times, ...commitOf(request) };
     onResult(writer.calls.finishHeld(finish), (result) => {
-      const command = encodeCommand(transactionCommandOf(begin, steps, commit));
-      const inputs = { timeMs, clusterTimeMs, seed: begin.seed, engine: this.#engine, command };
-      const elapsedMs = this.#elapsedMs(sinceMs);
-      const finished = sequencedResultFrom(result, elapsedMs, inputs, begin.digestsRows === true);
+      const inputs = (): EntryInputs =>
+        transactionInputsOf(request, { ...times, engine: this.#engine });
+      const finished = sequencedResultFrom(result, this.#elapsedMs(sinceMs), inputs, digestsRows);
       reportResults(writer, [finished], done);
     });
   }
@@ -329,7 +313,7 @@ export class WritePath implements SequencedWriter {
     this.#options.supervisor.current?.notify.rollback();
   }
 
-  kill({ user, requestId }: WriteRequest, { code, message }: WriteRefusal): void {
+  kill({ user, requestId }: WriterRequest, { code, message }: WriteRefusal): void {
     const { log, supervisor } = this.#options;
     this.kills.set(code, (this.kills.get(code) ?? 0) + 1);
     log.warn({ user, requestId, code, reason: message }, 'a running write was stopped');
@@ -342,9 +326,15 @@ export class WritePath implements SequencedWriter {
     return supervisor.usage();
   }
 
-  #requireHeld(): HeldTransaction {
-    invariant(this.#held !== undefined, 'a step must follow the start of its transaction');
-    return this.#held;
+  #batchRequestOf(request: BatchedRequest, ticket: number, timeMs: number): BatchRequest {
+    if (request.kind === 'write') {
+      const { command, render } = request;
+      return { ticket, timeMs, seed: this.#nextSeed(), command, render };
+    }
+    const { start, replayed } = request.transaction;
+    return request.kind === 'step'
+      ? { ticket, start, replayed, step: request.step }
+      : { ticket, start, replayed, commit: commitOf(request), timeMs };
   }
 
   #writerForCall(): WriterProcess {
@@ -384,7 +374,7 @@ export class WritePath implements SequencedWriter {
     let limit = long
       ? { ms: schemaTimeoutMs, name: 'db.schemaTimeoutMs' }
       : { ms: writeTimeoutMs, name: 'db.writeTimeoutMs' };
-    if (userTimeoutMs > 0) limit = { ms: userTimeoutMs, name: 'write_timeout_ms of the user' };
+    if (userTimeoutMs > 0) limit = { ms: userTimeoutMs, name: userLimitName };
     if (dbTimeoutMs > 0 && dbTimeoutMs < limit.ms) limit = { ms: dbTimeoutMs, name: 'db_timeout' };
     return limit;
   }
@@ -410,16 +400,25 @@ export class WritePath implements SequencedWriter {
   }
 }
 
-const rolledBackBySqlite = refused('transaction_ended', 'one of its statements caused a ROLLBACK');
-
 const refusalFrom = ({ code, message, hint }: RefusedRequest): WriteRefusal =>
   refused(code, hint === '' ? message : `${message}; ${hint}`);
 
-const staleReply = (schemaIndex: number): WriteReply => ({
-  kind: 'outcome',
-  index: 0,
-  outcome: { kind: 'schema-changed', schemaIndex },
+const stepReplyFrom = (result: StepResult | TriedStep): StepReply =>
+  result.kind === 'refused' ? refusalFrom(result) : result;
+
+const commitOf = ({ requestId, idempotency }: CommitRequest): TransactionCommit => ({
+  requestId,
+  ...(idempotency && { idempotency }),
 });
+
+const transactionInputsOf = (
+  request: CommitRequest,
+  times: Omit<EntryInputs, 'seed' | 'command'>,
+): EntryInputs => {
+  const { transaction } = request;
+  const command = encodeCommand(transaction.commandOf(commitOf(request)));
+  return { seed: transaction.start.seed, command, ...times };
+};
 
 /**
  * Entries stay in Raft's cache for long. In Node's shared buffer pool, each would keep unrelated
@@ -436,20 +435,21 @@ const allocateEntry = slabAllocator();
 const sequencedResultFrom = (
   result: ReportedResult & { readonly wallMs?: number },
   elapsedMs: number,
-  inputs: EntryInputs,
+  inputs: () => EntryInputs,
   digestsRows: boolean,
 ): SequencedResult => {
   const wallMs = Math.min(result.wallMs ?? 0, elapsedMs);
   if (result.kind === 'executed') {
     const { execution: found } = result.findings;
     const execution = found && { ...found, cpuMs: Math.min(found.cpuMs, elapsedMs) };
-    const encoded = encodeProposal(proposalOf(inputs, digestsRows, execution));
+    const encoded = encodeProposal(proposalOf(inputs(), digestsRows, execution));
     const data = allocateEntry(encoded.length);
     data.set(encoded);
     return { kind: 'entry', data, outcome: result.outcome, wallMs };
   }
-  const reply = result.kind === 'stale' ? staleReply(result.schemaIndex) : refusalFrom(result);
-  return { kind: 'unlogged', reply, wallMs };
+  if (result.kind === 'refused') return { kind: 'unlogged', reply: refusalFrom(result), wallMs };
+  const outcome = { kind: 'schema-changed', schemaIndex: result.schemaIndex } as const;
+  return { kind: 'unlogged', reply: { kind: 'outcome', index: 0, outcome }, wallMs };
 };
 
 /**
@@ -459,38 +459,9 @@ const sequencedResultFrom = (
 const reportResults = (
   writer: WriterProcess,
   results: readonly SequencedResult[],
-  done: (results: readonly SequencedResult[]) => void,
+  done: BatchDone,
 ): void => {
   const isTooLarge = results.some((one) => one.kind === 'entry' && one.data.length > entryBytesMax);
   if (isTooLarge) writer.reject('findings that are too large for an entry');
   else done(results);
-};
-
-/**
- * Identifies SQL that is blocked after a kill. It leaves out the request's ID, which differs in
- * each retry. It includes the values, so that the SQL can be resent for a smaller range of rows.
- */
-const fingerprintOf = ({ command }: WriteRequest): string => {
-  const kind = commandKindOf(command);
-  switch (kind) {
-    case 'sql':
-      return sqlFingerprintOf(command);
-    case 'load-step':
-    case 'maintenance':
-      return createHash('sha256').update(command).digest('base64');
-    default:
-      return unreachable(kind);
-  }
-};
-
-const sqlFingerprintOf = (command: Uint8Array): string => {
-  const hash = createHash('sha256');
-  try {
-    const { encodedStatements, transaction, changesSchema, user } = decodeCommandHeader(command);
-    hash.update(JSON.stringify([transaction, changesSchema, user])).update(encodedStatements);
-  } catch {
-    // Only the writer refuses a malformed command. Here, all of its bytes count.
-    hash.update(command);
-  }
-  return hash.digest('base64');
 };

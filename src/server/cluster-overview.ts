@@ -35,18 +35,24 @@ const describeBackups = ({ backups }: RaftNode): Pick<MemberOverview, 'backups'>
   };
 };
 
-/** The transaction comes first, so that the writes which wait for it cannot displace it. */
+/** The holder of the writer comes first, so that writes which wait for it cannot displace it. */
 const describeQueries = async (
   node: RaftNode,
   apiServers: RequestHosts,
 ): Promise<MemberOverview['queries']> => {
-  const requests = (await runningRequests(node, apiServers)).toSorted(longestFirst);
-  const { listed } = node.transactions;
-  if (listed === undefined) return requests;
-  const transactionState = listed.state;
+  const requests = await runningRequests(node, apiServers);
+  const transactions = node.transactions.listed.map(
+    (one) =>
+      ({
+        ...one,
+        kind: 'transaction-open',
+        state: 'executing',
+        transactionState: one.state,
+      }) as const,
+  );
   return [
-    { ...listed, kind: 'transaction-open', state: 'executing', transactionState },
-    ...requests,
+    ...transactions.filter(({ concurrent }) => !concurrent),
+    ...[...transactions.filter(({ concurrent }) => concurrent), ...requests].sort(longestFirst),
   ];
 };
 

@@ -83,6 +83,8 @@ const memberSamples = (node: RaftNode): readonly Sample[] => {
 
 const transactionSamples = ({ transactions }: RaftNode): readonly Sample[] => [
   sample('stockade_transactions_open', transactions.size),
+  sample('stockade_concurrent_commits_total', transactions.concurrentCounts.committed),
+  sample('stockade_concurrent_fallbacks_total', transactions.concurrentCounts.fallbacks),
   ...Object.entries(transactions.resultCounts).map(([result, value]) => ({
     name: 'stockade_transactions_total',
     labels: { result },

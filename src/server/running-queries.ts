@@ -28,14 +28,14 @@ export const runningRequests = async (
   });
 };
 
-/** The requests that the API servers are running, and the transaction that holds the writer. */
+/** The requests that the API servers are running, and the open transactions. */
 export const runningQueries = async (
   node: RaftNode,
   apiServers: RequestHosts,
 ): Promise<readonly ListedQuery[]> => {
   const requests = await runningRequests(node, apiServers);
   const { listed } = node.transactions;
-  return listed === undefined ? requests : [{ ...listed, kind: 'transaction-open' }, ...requests];
+  return [...listed.map((one) => ({ ...one, kind: 'transaction-open' })), ...requests];
 };
 
 const mostDecisive = (results: readonly KillResult[]): KillResult =>

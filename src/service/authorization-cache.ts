@@ -97,7 +97,7 @@ export class UserResults {
 
   #keyOf(options: AuthorizationOptions, text: string): string {
     const { foreignKeys = '', doubleQuotedStrings = '', withoutQuery = '' } = options;
-    return `${this.#prefix},${foreignKeys},${doubleQuotedStrings},${withoutQuery},${text}`;
+    return `${this.#prefix},${foreignKeys},${doubleQuotedStrings},${withoutQuery},${options.reservesRowids ?? ''},${text}`;
   }
 }
 

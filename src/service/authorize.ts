@@ -18,7 +18,7 @@ import type {
   AuthorizeReply,
   ResultColumn,
 } from '#protocol/authorization.ts';
-import type { Sql, Statement } from '#protocol/command.ts';
+import { isConcurrentId, type Sql, type Statement } from '#protocol/command.ts';
 import type { Principal } from '#security/auth/principal.ts';
 import { AuthorizationCache, dependsOnOrder, type UserResults } from './authorization-cache.ts';
 import type { Backend, ReadSnapshot } from './backend.ts';
@@ -30,6 +30,7 @@ import {
   parameterizedCharactersMax,
 } from './limits.ts';
 import type { ReadAudit } from './read-audit.ts';
+import { type SqlWithRowids, withRowidParameters } from './rowid-parameters.ts';
 import type { RunningRequest, RunningSql } from './running-requests.ts';
 import { inSlices } from './time-slices.ts';
 
@@ -37,7 +38,7 @@ import { inSlices } from './time-slices.ts';
 export type AuthorizeOptions = AuthorizationOptions & { readonly snapshot?: string };
 
 /** What to run, which may differ from what was sent, and what it does. */
-export interface AuthorizedSql extends Sql {
+export interface AuthorizedSql extends SqlWithRowids {
   /** `texts` before the authorizer replaced any. */
   readonly analyzedTexts: readonly string[];
   /** See SeenSchema. */
@@ -114,6 +115,7 @@ export class RequestAuthorizer {
       doubleQuotedStrings,
       withoutQuery: lacksQuery(running.checkAccess(), request.kind) || undefined,
       ending: endingOf(running),
+      reservesRowids: reservesRowids(request) || undefined,
     };
     const options = connection === undefined ? own : { ...own, ...connection };
     const analysis = request.statements.some(hasValues)
@@ -244,6 +246,9 @@ function* requireCounters({ texts, statements }: Sql): Sliced<void> {
   if (unset !== undefined) throw new CodedError('statement_refused', unset.message);
 }
 
+const reservesRowids = ({ kind, concurrency, transactionId = '' }: SqlRequest): boolean =>
+  kind === 'transaction-run' ? isConcurrentId(transactionId) : concurrency !== undefined;
+
 /** Every other kind of request needs `query` anyway, or is a load. */
 const lacksQuery = (principal: Principal, kind: SqlRequest['kind']): boolean =>
   kind === 'execute' && !principal.may('query');
@@ -257,7 +262,8 @@ const applyRights = (
   analysis: Analysis,
   options: AuthorizeOptions,
 ): AuthorizedSql => {
-  const sql = combineResults(analysis, options);
+  const combined = combineResults(analysis, options);
+  const sql = options.reservesRowids === true ? withRowids(combined, analysis) : combined;
   if (sql.vacuum && options.prefix !== undefined) {
     const message = 'cannot VACUUM from within a transaction; commit first';
     throw new CodedError('statement_refused', message);
@@ -271,6 +277,11 @@ const applyRights = (
   });
   if (!showsSizes) return sql;
   return { ...sql, texts: sql.texts.map((text) => withReadableTables(text, readable)) };
+};
+
+const withRowids = (sql: AuthorizedSql, { results }: Analysis): AuthorizedSql => {
+  const inserts = results.map((result) => (isAllowed(result) ? result.rowidInsert : undefined));
+  return { ...sql, ...withRowidParameters(sql, inserts) };
 };
 
 /** The rules that depend on what the statements do. @throws CodedError `permission_denied` */

@@ -21,7 +21,8 @@ import type { ForwardReply, ForwardRequest, Holder } from '#protocol/forward.ts'
 import type { MemberRecord } from '#protocol/member.ts';
 import type { StatementCost } from '#protocol/statement-cost.ts';
 import type { WriteReply } from '#protocol/write-request.ts';
-import type { TransactionReply, TransactionStep } from '#replication/transactions/transactions.ts';
+import type { TransactionReply } from '#replication/transactions/replies.ts';
+import type { TransactionStep } from '#replication/transactions/step-schema.ts';
 import type { SubmittedWrite } from '#replication/write-path.ts';
 import type { AuditEvent } from '#security/audit/audit-event.ts';
 import type { UserEntry } from '#security/auth/auth-file-schema.ts';

@@ -3,7 +3,7 @@
 import { CodedError } from '#base/errors.ts';
 import type { ResultColumn } from '#protocol/authorization.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
-import type { Sql } from '#protocol/command.ts';
+import type { Concurrency, Sql } from '#protocol/command.ts';
 import type { BatonClaim, Level } from '#protocol/forward.ts';
 import type { LoadStep } from '#protocol/load-step.ts';
 import { renderBits } from '#protocol/outcome.ts';
@@ -33,6 +33,8 @@ interface Waiting {
   readonly startWithinMs?: number | undefined;
   /** Only for `transaction-open`. */
   readonly attempt?: BeginAttempt | undefined;
+  /** Only for `transaction-open`. Absent for an ordinary transaction. */
+  readonly concurrency?: Concurrency | undefined;
 }
 
 export interface SqlRequest extends Sql, Waiting {
@@ -195,7 +197,7 @@ export interface Opened extends Served {
 
 export interface Ended extends Served {
   readonly kind: 'committed' | 'rolled-back';
-  /** Of the log entry, for the commit of a transaction that held the writer. */
+  /** Of the log entry, for the commit of a transaction that has one. */
   readonly index?: number | undefined;
 }
 

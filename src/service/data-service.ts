@@ -15,13 +15,14 @@ import { InvariantError } from '#base/invariant.ts';
 import { type Awaitable, andThen, orElse } from '#base/io/awaitable.ts';
 import { transactionTotalMs } from '#base/limits.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
-import type { Sql } from '#protocol/command.ts';
+import { isConcurrentId, type Sql } from '#protocol/command.ts';
 import type { Holder, Level } from '#protocol/forward.ts';
 import { IdleStreams } from '#replication/transactions/idle-streams.ts';
 import type { AuthorizedSql, RequestAuthorizer } from './authorize.ts';
 import type { Backend } from './backend.ts';
 import { type Caller, isDenial } from './caller.ts';
 import {
+  continuedId,
   type DataReply,
   type DataRequest,
   type DataResult,
@@ -95,6 +96,12 @@ const leadershipErrors: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'leadership_lost',
   'unreachable',
 ]);
+
+/** An ordinary transaction sees the state of its BEGIN, and a concurrent one that of each step. */
+const takesFreshView = (request: DataRequest): boolean =>
+  request.kind === 'transaction-run'
+    ? isConcurrentId(continuedId(request))
+    : request.kind === 'transaction-open' || request.kind === 'describe';
 
 /** No statement can start within this time. */
 const expiredTimeoutMs = 0.001;
@@ -270,8 +277,7 @@ export class DataService {
     if ((isDefaultRead || request.kind === 'describe') && lacksInherited(backend))
       return awaitInherited(backend, running).then(() => this.#route(running, level));
     // A transaction that only reads never finds out that its leader was replaced.
-    const beginsToRead = request.kind === 'transaction-open' || request.kind === 'describe';
-    if (beginsToRead && isLeader && !hasLease(backend))
+    if (isLeader && takesFreshView(request) && !hasLease(backend))
       return confirmLeader(backend, running).then(() => runTransactionStep(this.#steps, running));
     if (isTransactionStep(request.kind)) return runTransactionStep(this.#steps, running);
     if (request.kind === 'load-step') {

@@ -42,6 +42,7 @@ export const messageOf = (
     startWithinMs: startWithinMs && Math.max(0, startWithinMs),
     isBulk: 'isBulk' in request ? request.isBulk : undefined,
     attempt: 'attempt' in request ? request.attempt : undefined,
+    concurrency: 'concurrency' in request ? request.concurrency : undefined,
     foreignKeys: 'foreignKeys' in request ? request.foreignKeys : undefined,
     guardsReplace: 'guardsReplace' in request ? request.guardsReplace : undefined,
     doubleQuotedStrings: options.doubleQuotedStrings,
@@ -115,10 +116,10 @@ const unflatten = (message: ForwardRequest): DataRequest | undefined => {
       throw new CodedError('bad_request', 'this step of a load cannot be read');
     case 'read-begin':
       return { kind };
-    case 'transaction-open':
-      return statements.length === 0
-        ? { kind, foreignKeys, startWithinMs, attempt }
-        : { kind, texts, statements, foreignKeys, guardsReplace, startWithinMs, attempt };
+    case 'transaction-open': {
+      const begin = { kind, foreignKeys, startWithinMs, attempt, concurrency: message.concurrency };
+      return statements.length === 0 ? begin : { ...begin, texts, statements, guardsReplace };
+    }
     case 'transaction-commit':
     case 'transaction-rollback':
     case 'transaction-claim':

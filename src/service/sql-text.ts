@@ -8,7 +8,7 @@ import { classify } from '#db/sql/statement-class.ts';
 import { endsStatement } from '#db/sql/statement-text.ts';
 import { itemsOfToken, keywordOf, type Token, tokenFrom, tokensIn } from '#db/sql/tokenizer.ts';
 import { isSetting } from '#db/sql/unused-state.ts';
-import type { Value } from '#protocol/command.ts';
+import type { Concurrency, Value } from '#protocol/command.ts';
 
 /**
  * One statement, classified by what a stream does with it. `savepoint` includes RELEASE and
@@ -22,7 +22,7 @@ export type ClassifiedSql = {
   readonly sets?: Pragma | undefined;
 } & (
   | { readonly kind: 'read' | 'write' | 'savepoint' | 'commit' | 'rollback' | 'malformed' }
-  | { readonly kind: 'begin'; readonly readOnly: boolean }
+  | { readonly kind: 'begin'; readonly readOnly: boolean; readonly concurrency?: Concurrency }
   /** A pragma whose value the stream keeps. `isOn` is undefined if the statement only reads it. */
   | { readonly kind: 'setting'; readonly name: string; readonly isOn: boolean | undefined }
 );
@@ -156,11 +156,11 @@ const classifyStatement = (script: string, scriptTokens: readonly Token[]): Clas
 
 /**
  * The stream carries out BEGIN, COMMIT and ROLLBACK without sending their text to SQLite, so their
- * syntax has to be checked here. READONLY is libSQL's extension. SQLite ignores a name after
- * TRANSACTION.
+ * syntax has to be checked here. READONLY is libSQL's extension, and CONCURRENT is ours. SQLite
+ * ignores a name after TRANSACTION.
  */
 const beginSyntax =
-  /^BEGIN(?: DEFERRED| IMMEDIATE| EXCLUSIVE| READONLY)?(?: TRANSACTION(?: \S*)?)?$/;
+  /^BEGIN(?: DEFERRED| IMMEDIATE| EXCLUSIVE| READONLY| CONCURRENT(?: IMMEDIATE)?)?(?: TRANSACTION(?: \S*)?)?$/;
 const endSyntax = /^(?:COMMIT|END|ROLLBACK)(?: TRANSACTION(?: \S*)?)?$/;
 
 const transactionControlOf = (text: string, tokens: readonly Token[]): ClassifiedSql => {
@@ -174,8 +174,13 @@ const transactionControlOf = (text: string, tokens: readonly Token[]): Classifie
     return { kind: 'savepoint', text };
   }
   const phrase = keywords.join(' ');
-  if (beginSyntax.test(phrase))
-    return { kind: 'begin', text, readOnly: keywords.includes('READONLY') };
+  if (beginSyntax.test(phrase)) {
+    if (keywords[1] !== 'CONCURRENT')
+      return { kind: 'begin', text, readOnly: keywords.includes('READONLY') };
+    // A script that runs as one write passes this text to SQLite, and is atomic anyway.
+    const concurrency = keywords[2] === 'IMMEDIATE' ? 'held' : 'replayed';
+    return { kind: 'begin', text: 'BEGIN', readOnly: false, concurrency };
+  }
   if (!endSyntax.test(phrase)) return { kind: 'malformed', text };
   return { kind: verb === 'ROLLBACK' ? 'rollback' : 'commit', text };
 };

@@ -6,11 +6,8 @@ import { InvariantError, invariant } from '#base/invariant.ts';
 import { type Awaitable, andThen, orElse } from '#base/io/awaitable.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
 import { stepInProgress } from '#protocol/write-request.ts';
-import type {
-  RanReply,
-  TransactionAction,
-  TransactionReply,
-} from '#replication/transactions/transactions.ts';
+import type { RanReply, TransactionReply } from '#replication/transactions/replies.ts';
+import type { TransactionAction } from '#replication/transactions/step-schema.ts';
 import { credentialIdOf } from '#security/auth/principal.ts';
 import type { AuthorizedSql, AuthorizeOptions, RequestAuthorizer } from './authorize.ts';
 import type { Backend } from './backend.ts';
@@ -184,6 +181,7 @@ const run = (
     const statements = {
       command,
       frees: sql.frees,
+      rowids: sql.rowids,
       render: options.render,
       shown: { statements: sql.statements.length, text: recorder.describeLast(sql) },
       ...timeoutsOf(running, sql, running.checkAccess()),
@@ -245,15 +243,21 @@ const connectionOf = (
 };
 
 const openingOf = (
-  { caller, startWithinMs }: RunningRequest,
-  { foreignKeys, attempt }: Pick<SqlRequest, 'foreignKeys' | 'attempt'>,
+  running: RunningRequest,
+  {
+    foreignKeys,
+    attempt,
+    concurrency,
+  }: Pick<SqlRequest, 'foreignKeys' | 'attempt' | 'concurrency'>,
   first?: Opening['first'],
 ): Opening => ({
   kind: 'open',
-  credential: credentialIdOf(caller),
-  address: caller.address,
+  credential: credentialIdOf(running.caller),
+  address: running.caller.address,
   foreignKeys,
-  startWithinMs,
+  concurrency,
+  userTimeoutMs: running.checkAccess().limits.write_timeout_ms ?? 0,
+  startWithinMs: running.startWithinMs,
   attempt,
   first,
 });
@@ -267,9 +271,9 @@ const actionOf = (running: RunningRequest): TransactionAction => {
   const id = continuedId(request);
   const claim = claimOf(request);
   if (kind === 'transaction-claim') return { kind: 'claim', id, claim };
-  return kind === 'transaction-commit'
-    ? { kind: 'commit', id, claim, key: request.idempotencyKey ?? '' }
-    : { kind: 'rollback', id, claim };
+  if (kind !== 'transaction-commit') return { kind: 'rollback', id, claim };
+  const credential = credentialIdOf(running.caller);
+  return { kind: 'commit', id, claim, credential, key: request.idempotencyKey ?? '' };
 };
 
 /** @throws CodedError, also before it returns */

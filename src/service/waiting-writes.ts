@@ -4,6 +4,8 @@
 // waited in vain. So further waiting writes are refused before the account is full.
 
 import { CodedError } from '#base/errors.ts';
+import { isConcurrentId } from '#protocol/command.ts';
+import { continuedId } from './data-request.ts';
 import { guaranteedBytes } from './memory-account.ts';
 import type { RunningRequest } from './running-requests.ts';
 
@@ -43,9 +45,12 @@ export class WaitingWrites {
         this.#noteStep();
       });
     } else if (kind === 'transaction-run') this.#noteStep();
-    else if (kind === 'transaction-commit' || kind === 'transaction-rollback')
-      this.#heldUntilMs = Number.NEGATIVE_INFINITY;
-    else if ((kind === 'execute' || kind === 'request') && this.#hasTransaction) this.#add(running);
+    else if (kind === 'transaction-commit' || kind === 'transaction-rollback') {
+      // Beside a concurrent transaction, another may hold the writer.
+      if (!isConcurrentId(continuedId(running.request)))
+        this.#heldUntilMs = Number.NEGATIVE_INFINITY;
+    } else if ((kind === 'execute' || kind === 'request') && this.#hasTransaction)
+      this.#add(running);
   }
 
   /**

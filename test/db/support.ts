@@ -16,6 +16,7 @@ import type {
   ExecutedRequest,
   RequestResult,
   TicketedRequest,
+  WriteBatch,
   Writer,
 } from '#db/writer/writer.ts';
 import type { AuthorizationResult } from '#protocol/authorization.ts';
@@ -92,7 +93,9 @@ export const writerIn = (
 export const withClusterTime = (
   writer: Writer,
   clock: Clock,
-): Pick<Writer, 'apply' | 'execute' | 'stepHeld' | 'finishHeld'> => {
+): Pick<Writer, 'apply' | 'stepHeld' | 'finishHeld'> & {
+  execute(batch: WriteBatch): readonly RequestResult[];
+} => {
   const clusterClock = new ClusterClock(() => clock.monotonicMs(), writer.state.clusterTimeMs);
   return {
     apply: (entries) => {

@@ -158,6 +158,10 @@ export class LocalBackend implements Backend {
     this.#local.startClock();
   }
 
+  get transactions(): LeaderTransactions {
+    return this.#transactions;
+  }
+
   get transactionResults(): LeaderTransactions['resultCounts'] {
     return this.#transactions.resultCounts;
   }

@@ -2,13 +2,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Watchdog } from '#db/workers/writer/watchdog.ts';
-import { FairQueue, type PendingWrite } from '#replication/fair-queue.ts';
+import { FairQueue, type PendingEntry } from '#replication/fair-queue.ts';
+import { TransactionRecord } from '#replication/transaction-record.ts';
 
 const limit = { ms: 5000, name: 'db.writeTimeoutMs' };
 
 /** The name represents the SQL, and its first letter is the user. */
-const write = (name: string, queuedMs = 0): PendingWrite => ({
+const write = (name: string, queuedMs = 0): PendingEntry => ({
   request: {
+    kind: 'write',
     user: name.charAt(0),
     requestId: name,
     command: new Uint8Array(1),
@@ -41,7 +43,11 @@ test('users take turns, and requests that are requeued keep their order', () => 
 
 test('the start of a transaction is a batch by itself', () => {
   const queue = queueOf('a1');
-  queue.push({ ...write('a2'), onLost: () => undefined });
+  const { request, ...pending } = write('a2');
+  const stamp = () => ({ timeMs: 0, seed: new Uint8Array(16) });
+  const transaction = new TransactionRecord({ id: '', user: 'a' }, stamp);
+  const [begin, ignore] = [{ ...request, kind: 'begin', transaction } as const, () => undefined];
+  queue.push({ ...pending, request: begin, respond: ignore, onLost: ignore });
   queue.push(write('a3'));
   assert.deepEqual([take(queue), take(queue), take(queue)], ['a1', 'a2', 'a3']);
 });
@@ -150,9 +156,9 @@ test('CPU time and memory are blamed on the statement, wall time alone on the ma
 test('DOS-41 users who fill the write queue leave space for the writes of another', () => {
   const queue = queueOf();
   const command = new Uint8Array(8 * 1024 * 1024);
-  const large = (name: string): PendingWrite => {
+  const large = (name: string): PendingEntry => {
     const queued = write(name);
-    return { ...queued, request: { ...queued.request, command } };
+    return { ...queued, request: { ...queued.request, kind: 'write', command, render: 1 } };
   };
   for (const name of ['a', 'b', 'c', 'd']) while (queue.push(large(name)));
   assert.ok(queue.push(write('e1')) && queue.push(write('e2')));

@@ -6,9 +6,23 @@ import { noResults } from '#protocol/outcome.ts';
 import { refused } from '#protocol/write-request.ts';
 import { logIndex } from '#raft/types.ts';
 import { Sequencer } from '#replication/sequencer.ts';
+import { TransactionRecord } from '#replication/transaction-record.ts';
 import { bootstrapContents, createCluster } from '#test/raft/cluster.ts';
 
 type SequencerOptions = ConstructorParameters<typeof Sequencer>[0];
+
+/** The calls of a user's transaction. */
+const transactionOf = (user: string, pausesMs?: number) => {
+  const stamp = () => ({ timeMs: 0, seed: new Uint8Array(16) });
+  const transaction = new TransactionRecord({ id: '', user }, stamp);
+  const limit = { ms: 60_000, name: 'limit' };
+  const common = { user, requestId: '', limit, deadlineMs: 30_000, transaction };
+  return {
+    begin: { ...common, kind: 'begin', pausesMs },
+    step: { ...common, kind: 'step', step: { command: Buffer.of(1), render: 1 } },
+    commit: { ...common, kind: 'commit' },
+  } as const;
+};
 
 /** A sequencer whose writer fails the test on every call but those given. */
 const openSequencer = (
@@ -54,7 +68,7 @@ const openLeader = () => {
   };
   const sequencer = openSequencer(raft, () => nowMs, {
     execute,
-    begin: (_request, done) => done({ kind: 'outcome', index: 0, outcome: noResults }),
+    begin: (_request, done) => done(),
     finish: execute,
     usage: () => ({ ticket, cpuMs: nowMs, residentBytes: 0 }),
     applyThrough: () => undefined,
@@ -77,7 +91,7 @@ const openLeader = () => {
   ): void => {
     const limit = { ms: 60_000, name: 'limit' };
     sequencer.submit(
-      { user, requestId: '', command, render: 1, limit, deadlineMs, long },
+      { kind: 'write', user, requestId: '', command, render: 1, limit, deadlineMs, long },
       (reply) => replies.push(reply.kind === 'refused' ? `${user}: ${reply.code}` : user),
     );
   };
@@ -119,19 +133,12 @@ test('the next batch follows COMMIT at once, except after a schema change', () =
 
 test('the next batch waits for the reply to the COMMIT of a held transaction', () => {
   const { sequencer, submit, runUntilCommit, last } = openLeader();
-  const request = {
-    user: 'first',
-    requestId: '',
-    command: Buffer.of(1),
-    render: 1,
-    limit: { ms: 60_000, name: 'limit' },
-    deadlineMs: 30_000,
-  };
+  const { begin, commit } = transactionOf('first');
   const ignore = (): void => undefined;
-  sequencer.hold(request, ignore, ({ message }) => assert.fail(message));
+  sequencer.hold(begin, ignore, ({ message }) => assert.fail(message));
   sequencer.advance();
   submit('second');
-  sequencer.commitHeld(request, ignore);
+  sequencer.commitHeld(commit, ignore);
   runUntilCommit();
   const stateBeforeReply = sequencer.state;
   sequencer.applied([last()], []);
@@ -155,9 +162,8 @@ for (const [what, seconds, isNewTerm, expected] of [
       run();
     }
     replies.length = 0;
-    const limit = { ms: 60_000, name: 'limit' };
     sequencer.hold(
-      { user: 'write', requestId: '', command: Buffer.of(1), render: 1, limit, deadlineMs: 30_000 },
+      transactionOf('write').begin,
       () => replies.push('begin'),
       ({ message }) => assert.fail(message),
     );
@@ -204,7 +210,7 @@ const openSlowBatch = () => {
     ['impatient', 2000],
     ['patient'],
   ] as const)
-    sequencer.submit({ ...common, requestId, startWithinMs }, (reply) =>
+    sequencer.submit({ ...common, kind: 'write', requestId, startWithinMs }, (reply) =>
       events.push(`${requestId}: ${reply.kind === 'refused' ? reply.applied : reply.kind}`),
     );
   sequencer.advance();
@@ -277,16 +283,15 @@ const deposeDuringStep = () => {
   let finishStep: () => void = assert.fail;
   const sequencer = openSequencer(raft, () => nowMs, {
     begin: (_, done) => {
-      finishStep = () => done({ kind: 'outcome', index: 0, outcome: noResults });
+      finishStep = done;
     },
     rollback: () => events.push('rollback'),
     kill: () => events.push('kill'),
   });
   sequencer.writerReady({ index: raft.lastIndex, term: raft.softState.term });
-  const limit = { ms: 60_000, name: 'limit' };
   sequencer.hold(
-    { user: 'app', requestId: '', command: Buffer.of(1), render: 1, limit, deadlineMs: 30_000 },
-    (reply) => events.push(reply.kind === 'refused' ? reply.code : reply.kind),
+    transactionOf('app').begin,
+    (refusal) => events.push(refusal?.code ?? 'begun'),
     ({ code }) => events.push(`lost: ${code}`),
   );
   // The time in the queue does not count against the step.
@@ -318,9 +323,8 @@ test('a deposed leader kills a step that goes on', () => {
 test('after a transaction has timed out, the further ones of its client go last', () => {
   const { sequencer, replies, advanceClock, submit, run } = openLeader();
   const begin = (client: string): void => {
-    const limit = { ms: 60_000, name: 'limit' };
     sequencer.hold(
-      { user: 'app', requestId: '', command: Buffer.of(1), render: 1, limit, deadlineMs: 30_000 },
+      transactionOf('app').begin,
       () => replies.push(client),
       () => replies.push(`${client} timed out`),
     );
@@ -337,15 +341,15 @@ test('after a transaction has timed out, the further ones of its client go last'
 });
 
 /** The pauses after which a transaction is rolled back, if it repeats this step and pause. */
-const pausesUntilTimeout = (stepMs: number, pauseMs: number): number => {
+const pausesUntilTimeout = (stepMs: number, pauseMs: number, pausesMs?: number) => {
   const cluster = createCluster();
   const { raft } = cluster.add('a', bootstrapContents(['a'])).node;
   cluster.elect('a');
-  const reply = { kind: 'outcome', index: 0, outcome: noResults } as const;
+  const reply = { kind: 'stale', schemaIndex: 0 } as const;
   let [nowMs, pausedMs, lostCode] = [0, 0, ''];
   let finishStep: () => void = assert.fail;
   const sequencer = openSequencer(raft, () => nowMs, {
-    begin: (_request, done) => done(reply),
+    begin: (_request, done) => done(),
     run: (_request, done) => {
       finishStep = () => done(reply);
     },
@@ -353,15 +357,13 @@ const pausesUntilTimeout = (stepMs: number, pauseMs: number): number => {
     rollback: () => undefined,
   });
   sequencer.writerReady({ index: raft.lastIndex, term: raft.softState.term });
-  const limit = { ms: 60_000, name: 'limit' };
-  const request = { user: 'app', requestId: '', command: Buffer.of(1), render: 1, limit };
-  const step = { ...request, deadlineMs: 30_000 };
+  const { begin, step, commit } = transactionOf('app', pausesMs);
   const ignore = (): void => undefined;
-  sequencer.hold(step, ignore, ({ code }) => {
+  sequencer.hold(begin, ignore, ({ code }) => {
     lostCode = code;
   });
   sequencer.advance();
-  sequencer.submit(step, () => assert.fail('the waiting write must not expire'));
+  sequencer.submit(commit, () => assert.fail('the waiting write must not expire'));
   while (lostCode === '') {
     sequencer.runHeld(step, ignore);
     nowMs += stepMs;
@@ -372,14 +374,43 @@ const pausesUntilTimeout = (stepMs: number, pauseMs: number): number => {
       sequencer.tick();
     }
   }
-  assert.equal(lostCode, 'timeout');
-  return pausedMs;
+  return [pausedMs, lostCode];
 };
 
-for (const [what, stepMs, pauseMs, expectedMs] of [
-  ['a transaction without work may pause for 5 s in total', 0, 1000, 5100],
-  ["the writer's work earns ten times as much in pauses", 50, 1000, 10_600],
-  ['work earns at most 20 s', 500, 1000, 25_100],
-  ['a client that hangs after much work still gets 5 s', 3000, 60_000, 5100],
+const final = 'statement_too_expensive';
+
+for (const [what, stepMs, pauseMs, expected] of [
+  ['a transaction without work may pause for 5 s in total', 0, 1000, [5100, 'timeout']],
+  ["the writer's work earns ten times as much in pauses", 50, 1000, [10_600, 'timeout']],
+  ['work earns at most 20 s, and then a retry is not invited', 500, 1000, [25_100, final]],
+  ['nor is it after many short pauses', 0, 100, [5100, final]],
+  ['a client that hangs after much work still gets 5 s', 3000, 60_000, [5100, 'timeout']],
 ] as const)
-  test(what, () => assert.equal(pausesUntilTimeout(stepMs, pauseMs), expectedMs));
+  test(what, () => assert.deepEqual(pausesUntilTimeout(stepMs, pauseMs), expected));
+
+test("a user's own time limit raises the sum of its pauses, but not the length of one", () => {
+  assert.deepEqual(pausesUntilTimeout(0, 1000, 600_000), [600_100, final]);
+  assert.deepEqual(pausesUntilTimeout(0, 60_000, 600_000), [5100, 'timeout']);
+});
+
+test('a write that steps have displaced from its batch runs before newer steps', () => {
+  const cluster = createCluster();
+  const { raft } = cluster.add('a', bootstrapContents(['a'])).node;
+  cluster.elect('a');
+  const batches: string[] = [];
+  let finishFirst: () => void = assert.fail;
+  const sequencer = openSequencer(raft, () => 0, {
+    execute: ({ requests }, done) => {
+      batches.push(requests.map(({ kind }) => kind).join());
+      finishFirst = () => done([{ kind: 'step', reply: { kind: 'needs-writer' }, wallMs: 20 }]);
+    },
+  });
+  sequencer.writerReady({ index: raft.lastIndex, term: raft.softState.term });
+  const ignore = (): void => undefined;
+  sequencer.submit(transactionOf('app').commit, ignore);
+  for (const user of ['app', 'other']) sequencer.submitStep(transactionOf(user).step, ignore);
+  sequencer.advance();
+  finishFirst();
+  sequencer.advance();
+  assert.deepEqual(batches, ['step,step,commit', 'commit']);
+});

@@ -27,6 +27,9 @@ export interface Counts {
   transfersHeld: number;
   /** Planned transfers that found a transaction open, and those that reached the limit. */
   waitingTransfers: number;
+  /** Concurrent transactions that have committed, and that have failed for a changed result. */
+  concurrentCommits: number;
+  conflicts: number;
   /** Batches and transactions that were sent before the reply to the previous COMMIT. */
   earlyBatches: number;
   earlyTransactions: number;
@@ -95,6 +98,8 @@ export const createCounts = (): Counts => ({
   leasesGranted: 0,
   transfersHeld: 0,
   waitingTransfers: 0,
+  concurrentCommits: 0,
+  conflicts: 0,
   earlyBatches: 0,
   earlyTransactions: 0,
   overdueTransfers: 0,

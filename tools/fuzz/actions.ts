@@ -40,19 +40,26 @@ const requestWays = {
     (await attacker.connectForCalls()).call(`{"requests":[{${members}},{"type":"close"}]}`),
 } satisfies Record<string, Way>;
 
+const stepOf =
+  (query: string): Way =>
+  async (attacker, body) => {
+    const id = /"id":"([^"]+)"/.exec(await attacker.post(`/db/transaction${query}`, ''))?.[1];
+    await attacker.post(`/db/transaction/${id}`, body);
+    const outcome = attacker.lastOutcome;
+    // A concurrent transaction replays the body for this step.
+    await attacker.post(`/db/transaction/${id}`, '["SELECT 1"]');
+    await attacker.post(`/db/transaction/${id}/rollback`, '');
+    attacker.lastOutcome = outcome;
+  };
+
 const bodyWays = {
   query: (attacker, body) => attacker.post('/db/query', body),
   execute: (attacker, body) => attacker.post('/db/execute', body),
   request: (attacker, body) => attacker.post('/db/request?transaction&pretty', body),
   queue: (attacker, body) => attacker.post('/db/execute?queue&wait', body),
   check: (attacker, body) => attacker.post('/db/sql', body),
-  transaction: async (attacker, body) => {
-    const id = /"id":"([^"]+)"/.exec(await attacker.post('/db/transaction', ''))?.[1];
-    await attacker.post(`/db/transaction/${id}`, body);
-    const outcome = attacker.lastOutcome;
-    await attacker.post(`/db/transaction/${id}/rollback`, '');
-    attacker.lastOutcome = outcome;
-  },
+  transaction: stepOf(''),
+  'concurrent transaction': stepOf('?concurrent'),
 } satisfies Record<string, Way>;
 
 const quoted = (text: string): string => JSON.stringify(text);
@@ -154,6 +161,10 @@ const hoards = {
     `"type":"fetch_cursor","cursor_id":${id},"max_count":1`,
   ]),
   'read transactions': onEachStream(() => ['"type":"execute","stmt":{"sql":"BEGIN READONLY"}']),
+  'concurrent transactions': onEachStream((_id, bytes) => [
+    '"type":"execute","stmt":{"sql":"BEGIN CONCURRENT"}',
+    `"type":"execute","stmt":{"sql":"SELECT '' = '${' '.repeat(Math.min(bytes, 200_000))}'"}`,
+  ]),
   'unread results': posts('/db/query', (bytes) => `["${largeRow(3 * bytes)}"]`, 'response'),
   'unread cursors': posts('/v3/cursor', (bytes) => `{${batchOf(largeRow(3 * bytes))}}`, 'response'),
   'unfinished bodies': posts('/db/execute', (bytes) => ' '.repeat(bytes), 'body'),

@@ -58,6 +58,7 @@ export const exitCodeOf = (code: ErrorCode): number => {
     case 'replica_differs':
     case 'schema_changed':
     case 'transaction_ended':
+    case 'transaction_conflict':
     case 'users_changed':
     case 'queue_full':
     case 'shutting_down':

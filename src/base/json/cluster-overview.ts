@@ -13,12 +13,16 @@ export const requestStates = [
   'sending',
 ] as const;
 
-/** The transaction that holds the writer: during one of its steps, and between them. */
+/** An open transaction: during one of its steps, and between them. */
 export const transactionStates = ['in transaction', 'idle in transaction'] as const;
 
 export type TransactionState = (typeof transactionStates)[number];
 
 export const queryStates = [...requestStates, ...transactionStates] as const;
+
+export const concurrentFlag = Type.Optional(
+  Type.Boolean({ description: 'An open transaction that does not hold the writer.' }),
+);
 
 const node = Type.String({ description: 'The member that reported it.' });
 const time = Type.String({ description: 'RFC 3339.' });
@@ -70,6 +74,7 @@ export const clusterOverviewBody = closedObject(
         ),
         ms: count(),
         state: Type.Enum(queryStates),
+        concurrent: concurrentFlag,
       }),
     ),
     unanswered: Type.Array(Type.String(), {

@@ -87,6 +87,12 @@ export const families: Readonly<Record<string, Family>> = {
   ),
   stockade_transactions_open: gauge('Open interactive transactions on this leader.'),
   stockade_transactions_total: counter('Finished interactive transactions, by outcome.'),
+  stockade_concurrent_commits_total: counter(
+    'Concurrent transactions that committed without holding the writer.',
+  ),
+  stockade_concurrent_fallbacks_total: counter(
+    'Concurrent transactions that had to take the writer for one of their steps.',
+  ),
 
   stockade_logging_dropped_lines_total: counter('Log lines that standard error did not take.'),
   stockade_audit_failing: gauge('1 while the audit log cannot be written.'),

@@ -30,8 +30,9 @@ export const overviewSchema = Type.Object({
       address: name,
       kind: Type.Enum(forwardKinds),
       state: Type.Enum(requestStates),
-      /** Replaces `state` for the open transaction. */
+      /** Replaces `state` for an open transaction. */
       transactionState: Type.Optional(Type.Enum(transactionStates)),
+      concurrent: Type.Optional(Type.Boolean()),
       text: message,
       statements: count(),
       acknowledged_writes: Type.Optional(count()),

@@ -37,6 +37,7 @@ import { refuseModule } from './extension-rules.ts';
 import { GrantedViews } from './granted-views.ts';
 import { refuseIndexSettings } from './index-commands.ts';
 import { changeOf, initialState, type RequestState, stateAfter } from './request-state.ts';
+import { rowidInsertOf } from './rowid-inserts.ts';
 import { applySchemaChange, errorResult, type Origin, refusedResult } from './schema-changes.ts';
 import { type BrokenObject, SchemaDb, schemaDbErrorFrom } from './schema-database.ts';
 import { analyzeStatement, type StatementAnalysis } from './table-access.ts';
@@ -63,6 +64,7 @@ export class Authorizer {
   #state = initialState(false, false);
   #describe = false;
   #withoutQuery = false;
+  #reservesRowids = false;
   #requestForeignKeys = false;
   #viewNames: readonly string[] = [];
   /** Built when a statement first needs it. A reader serves one set of rights, so one is enough. */
@@ -97,6 +99,7 @@ export class Authorizer {
       return texts.map(() => ({ ...refusedResult(unused), ofRequest: true }));
     this.#describe = request.describe === true;
     this.#withoutQuery = request.withoutQuery === true;
+    this.#reservesRowids = request.reservesRowids === true;
     this.#requestForeignKeys = foreignKeys;
     this.#viewNames = request.views ?? [];
     let state = initialState(foreignKeys, prefix !== undefined);
@@ -177,7 +180,8 @@ export class Authorizer {
         // As in sqlite3_exec(), the statements before the error take effect.
         return { ...combineResults(allowed), instead: [...texts, failure.instead].join('; ') };
       }
-      const described = withDescribedTables(authorization, authorized, this.#schemaDb);
+      const reserving = dbstat ? authorization : this.#withRowidInsert(authorization, parsed);
+      const described = withDescribedTables(reserving, authorized, this.#schemaDb);
       allowed.push(this.#withBlindness(this.#withGrantedViews(described, authorized), authorized));
       texts.push(dbstat?.text ?? parsed.text);
       isRewritten ||= authorized !== original;
@@ -185,6 +189,13 @@ export class Authorizer {
     return isRewritten
       ? { ...combineResults(allowed), instead: texts.join('; ') }
       : combineResults(allowed);
+  }
+
+  /** The writer finds a table by its name in the committed schema, so not after DDL. */
+  #withRowidInsert(allowed: Allowed, parsed: ParsedStatement): Allowed {
+    if (!this.#reservesRowids || this.#state.changes.length > 0) return allowed;
+    const rowidInsert = rowidInsertOf(parsed, this.#schemaDb);
+    return rowidInsert === undefined ? allowed : { ...allowed, rowidInsert };
   }
 
   #withBlindness(allowed: Allowed, parsed: ParsedStatement): Allowed {

@@ -330,13 +330,26 @@ export class SchemaDb {
     return this.#queryColumn(query, name)[0];
   }
 
-  /** A table's columns: lower-case name, declared type, and whether it is in the primary key. */
-  columnsOf(table: string): readonly { name: string; type: string; isKey: boolean }[] {
+  /** A table's columns, with names in lower case. `isKey`: it is in the primary key. */
+  columnsOf(
+    table: string,
+  ): readonly { name: string; type: string; isKey: boolean; isGenerated: boolean }[] {
     if (this.textOfTable(table) === '') return [];
     return this.#database
-      .prepare('SELECT lower(name) AS name, type, pk FROM temp.pragma_table_xinfo(?)')
+      .prepare('SELECT lower(name) AS name, type, pk, hidden FROM temp.pragma_table_xinfo(?)')
       .all(table)
-      .map(({ name, type, pk }) => ({ name: String(name), type: String(type), isKey: pk !== 0 }));
+      .map(({ name, type, pk, hidden }) => ({
+        name: String(name),
+        type: String(type),
+        isKey: pk !== 0,
+        isGenerated: hidden === 2 || hidden === 3,
+      }));
+  }
+
+  /** Whether a table has a primary key that is not its rowid. */
+  hasKeyIndex(table: string): boolean {
+    const query = "SELECT 1 FROM temp.pragma_index_list(?) WHERE origin = 'pk'";
+    return this.#database.prepare(query).get(table) !== undefined;
   }
 
   close(): void {

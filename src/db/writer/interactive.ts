@@ -1,6 +1,10 @@
 // An interactive transaction on the leader's writer. Its steps run in one session as they arrive.
 // At the commit, those that did more than read become one command, which followers run at once.
+//
+// A concurrent transaction gets a new one of these for each of its calls, which first replays the
+// earlier steps. If one of them gives another result than its client has seen, that is a conflict.
 
+import { hash } from 'node:crypto';
 import { payloadBytesMax } from '#base/limits.ts';
 import { atOnce } from '#base/sliced.ts';
 import { findUnsetCounter, type Written, writtenAfter } from '#db/sql/counter-calls.ts';
@@ -11,15 +15,41 @@ import { decodeCommand } from '#protocol/command-codec.ts';
 import { type TransactionCommit, transactionCommandOf } from '#protocol/entry-data.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import type { Proposal } from '#protocol/proposal.ts';
+import { withRowids } from '#protocol/reserved-rowids.ts';
 import { type KeyEnforcement, nextEnforcement } from './foreign-keys.ts';
-import { isRead, type ParsedCommand, parseCommand } from './parsed-command.ts';
+import {
+  isRead,
+  type ParsedCommand,
+  parseCommand,
+  type SingleStatement,
+} from './parsed-command.ts';
 import { mixedForeignKeys, tooLarge } from './refusals.ts';
+import type { RowidReservations } from './rowid-reservations.ts';
 import type { Failures, Session, SessionResult } from './session.ts';
 import type { EntryId, Executed, StateMachine } from './state-machine.ts';
-import type { HeldBegin, HeldStep, StepResult } from './writer.ts';
+import { StepRowids } from './step-rowids.ts';
+import type { HeldBegin, ReplayedStep, StepResult, TransactionStep } from './writer.ts';
 
 /** Reads that are not recorded are numbered from here, so they draw random numbers of their own. */
 const firstReadNumber = 2 ** 31;
+
+/** What a replay compares: rows, counts, rowids and errors. */
+export const digestOf = (json: Uint8Array): string => hash('sha256', json, 'base64');
+
+/** Only rows and savepoints can be undone without a trace, and so be tried beside other writes. */
+const isReplayable = ({ parsed }: SingleStatement): boolean =>
+  parsed === undefined ||
+  parsed.access === 'read' ||
+  parsed.access === 'write' ||
+  (parsed.access === 'connection' && parsed.pragma === undefined);
+
+/** A step that is ready to run. */
+interface ParsedStep extends TransactionStep {
+  readonly decoded: Command;
+  readonly parsed: ParsedCommand;
+  /** See `StepRowids.attach`. */
+  readonly firstRowids: string[];
+}
 
 /** Methods may throw MachineError. After that or a refusal, the caller rolls back. */
 export class InteractiveTransaction {
@@ -28,15 +58,18 @@ export class InteractiveTransaction {
   /** The steps that did more than read. */
   readonly #steps: { readonly encoded: Uint8Array; readonly parsed: ParsedCommand }[] = [];
   readonly #failures: Failures = new Map();
+  readonly #rowids: StepRowids;
   #session: Session | undefined;
   #statements = 0;
   #reads = 0;
   #bytes = 0;
   #written: Written = 'none';
 
-  constructor(machine: StateMachine, begin: HeldBegin) {
+  constructor(machine: StateMachine, begin: HeldBegin, reservations: RowidReservations) {
     this.#machine = machine;
     this.#begin = begin;
+    reservations.followSchema(machine.position.schemaIndex);
+    this.#rowids = new StepRowids(reservations);
   }
 
   /** The command that replays the steps so far. */
@@ -45,37 +78,86 @@ export class InteractiveTransaction {
     return transactionCommandOf(this.#begin, steps, commit);
   }
 
+  get seed(): Uint8Array {
+    return this.#begin.seed;
+  }
+
   get digestsRows(): boolean {
     return this.#begin.digestsRows === true;
   }
 
-  step({ command: encoded, render, isBulk }: HeldStep): StepResult {
-    const { position, runner } = this.#machine;
-    const command = decodeCommand(encoded);
-    const { schemaIndex } = position;
-    if (command.schemaIndex !== schemaIndex) return { kind: 'stale', schemaIndex };
-    const parsed = parseCommand(command, runner.texts, this.#statements);
-    if (isBulk === true) return this.#bulkStep(encoded, command, parsed, render);
-    const failure = this.#refuseUnsetCounter(parsed, render);
-    if (failure !== undefined) {
-      const texts = [formatErrorResult(render, failure, false)];
-      return this.#stepResult({ ending: 'finished', texts, failure }, true);
-    }
-    if (parsed.statements.every(isRead)) {
-      const reads = parseCommand(command, runner.texts, firstReadNumber + this.#reads);
-      this.#reads += reads.statements.length;
-      return this.#stepResult(this.#currentSession().read(reads, render), true);
-    }
-    if (this.#bytes + encoded.length > payloadBytesMax) return tooLarge;
-    const result = this.#run(parsed, render, false);
-    if (result === undefined) return mixedForeignKeys;
-    this.#keep(encoded, parsed);
-    return this.#stepResult(result, false);
+  /** Whether it can follow the entries that the writer has open. */
+  get canJoin(): boolean {
+    return this.#machine.canJoin(this.#initialKeys, this.digestsRows, []);
+  }
+
+  /** Runs a step while the transaction holds the writer. */
+  step(step: TransactionStep): StepResult {
+    return this.#execute(this.#parse(step));
+  }
+
+  /** Runs a step while it does not. Undefined if the step needs the writer, and has not run. */
+  tryStep(step: TransactionStep): StepResult | undefined {
+    const ready = this.#parse(step);
+    return ready.parsed.statements.every(isReplayable) ? this.#execute(ready) : undefined;
+  }
+
+  /** Runs the earlier steps of a concurrent transaction. False for a conflict. */
+  replay(steps: readonly ReplayedStep[]): boolean {
+    return steps.every((step) => {
+      const result = this.#execute(this.#parse(step, step.firstRowids));
+      if (result.kind !== 'ran' || result.rolledBack || this.#rowids.hasTakenNumber) return false;
+      return digestOf(result.json) === step.digest;
+    });
+  }
+
+  /** Undoes its steps, which were to be entry `index`. The entries before that stay. */
+  discard(index: number): void {
+    const machine = this.#machine;
+    if (machine.hasOpenEntries && machine.transactions.open) this.#session?.discard();
+    else machine.discardFrom(index);
   }
 
   /** Ends the session, and makes it the next entry. `command` is from {@link commandOf}. */
   finish(entry: EntryId, proposal: Proposal, command: Command): Executed {
     return this.#machine.closeSession(entry, proposal, command, this.#currentSession());
+  }
+
+  /** Call it if that entry keeps the changes, and will be proposed. */
+  noteCommitted(): void {
+    this.#rowids.noteCommitted();
+  }
+
+  #parse(step: TransactionStep, chosen: readonly string[] = []): ParsedStep {
+    const { command, render, isBulk, rowids = [] } = step;
+    const decoded = decodeCommand(command);
+    const plain = parseCommand(decoded, this.#machine.runner.texts, this.#statements);
+    const firstRowids = rowids.map((_, at) => chosen[at] ?? '');
+    const parsed = this.#rowids.attach(decoded, plain, rowids, firstRowids);
+    return { command, render, isBulk, rowids, decoded, parsed, firstRowids };
+  }
+
+  #execute(step: ParsedStep): StepResult {
+    const { command: encoded, decoded, parsed, render } = step;
+    const { position, runner } = this.#machine;
+    const { schemaIndex } = position;
+    if (decoded.schemaIndex !== schemaIndex) return { kind: 'stale', schemaIndex };
+    if (step.isBulk === true) return this.#bulkStep(step);
+    const failure = this.#refuseUnsetCounter(parsed, render);
+    if (failure !== undefined) {
+      const texts = [formatErrorResult(render, failure, false)];
+      return this.#stepResult(step, { ending: 'finished', texts, failure }, true);
+    }
+    if (parsed.statements.every(isRead)) {
+      const reads = parseCommand(decoded, runner.texts, firstReadNumber + this.#reads);
+      this.#reads += reads.statements.length;
+      return this.#stepResult(step, this.#currentSession().read(reads, render), true);
+    }
+    if (this.#bytes + encoded.length > payloadBytesMax) return tooLarge;
+    const result = this.#run(parsed, render, false);
+    if (result === undefined) return mixedForeignKeys;
+    this.#keep(commandAsRun(step), parsed);
+    return this.#bytes > payloadBytesMax ? tooLarge : this.#stepResult(step, result, false);
   }
 
   /** A libSQL stream does this itself, because its counters outlast a transaction. */
@@ -87,12 +169,8 @@ export class InteractiveTransaction {
   }
 
   /** See protocol/bulk-step.ts. Its writes get the numbers that they will have in the entry. */
-  #bulkStep(
-    encoded: Uint8Array,
-    command: Command,
-    parsed: ParsedCommand,
-    render: number,
-  ): StepResult {
+  #bulkStep(step: ParsedStep): StepResult {
+    const { decoded: command, parsed, render } = step;
     let nextNumber = this.#statements;
     const statements = parsed.statements.map((single) =>
       isRead(single) && single.at === 0 && single.last
@@ -102,14 +180,15 @@ export class InteractiveTransaction {
     const result = this.#run({ ...parsed, statements }, render, true);
     if (result === undefined) return mixedForeignKeys;
     const writes = statements.slice(0, result.stoppedAt).filter((one) => !('isUnlogged' in one));
-    if (writes.length === 0) return this.#stepResult(result, true);
+    if (writes.length === 0) return this.#stepResult(step, result, true);
     const elements = new Set(writes.map(({ element }) => element));
     const logged =
       elements.size === command.statements.length
         ? undefined
         : command.statements.flatMap((element, at) => (elements.has(element) ? [at] : []));
+    const encoded = commandAsRun(step);
     this.#keep(logged ? partOfStep(encoded, logged) : encoded, { ...parsed, statements: writes });
-    return this.#bytes > payloadBytesMax ? tooLarge : this.#stepResult(result, false, logged);
+    return this.#bytes > payloadBytesMax ? tooLarge : this.#stepResult(step, result, false, logged);
   }
 
   /** Undefined if no way to enforce foreign keys suits all steps so far. */
@@ -135,8 +214,11 @@ export class InteractiveTransaction {
 
   /** The session opens with the first step, whose reply can report a failure. */
   #currentSession(): Session {
-    const enforced = this.#begin.foreignKeys ?? this.#machine.runner.keys.enforcedByDefault;
-    return this.#session ?? this.#openSession(enforced ? 'on' : 'off');
+    return this.#session ?? this.#openSession(this.#initialKeys);
+  }
+
+  get #initialKeys(): KeyEnforcement {
+    return (this.#begin.foreignKeys ?? this.#machine.runner.keys.enforcedByDefault) ? 'on' : 'off';
   }
 
   #openSession(keys: KeyEnforcement): Session {
@@ -151,6 +233,7 @@ export class InteractiveTransaction {
   /** Runs the earlier steps again. They have the same results as before, or end otherwise. */
   #startOver(keys: KeyEnforcement): SessionResult['ending'] {
     this.#machine.rollback();
+    this.#rowids.noteUndone();
     const session = this.#openSession(keys);
     for (const { parsed } of this.#steps) {
       const { ending } = session.run(parsed, 0);
@@ -160,10 +243,14 @@ export class InteractiveTransaction {
   }
 
   #stepResult(
+    { parsed, firstRowids }: ParsedStep,
     { ending, texts, failure, costs = [] }: SessionResult,
     onlyReads: boolean,
     logged?: readonly number[],
   ): StepResult {
+    const mayHaveUndone =
+      failure !== undefined || parsed.statements.some((one) => one.parsed?.verb === 'ROLLBACK');
+    if (mayHaveUndone) this.#rowids.noteUndone();
     return {
       kind: 'ran',
       json: Buffer.from(texts.join(',')),
@@ -173,6 +260,10 @@ export class InteractiveTransaction {
       logged,
       schemaPrefix: this.#currentSession().prefix,
       costs,
+      firstRowids: firstRowids.length === 0 ? undefined : firstRowids,
     };
   }
 }
+
+const commandAsRun = ({ command, rowids = [], firstRowids }: ParsedStep): Uint8Array =>
+  withRowids(command, rowids, firstRowids);

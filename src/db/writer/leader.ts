@@ -14,13 +14,19 @@ import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { type Command, transactionStartIndex } from '#protocol/command.ts';
 import { decodeCommand, encodeCommand } from '#protocol/command-codec.ts';
 import { commandKindOf } from '#protocol/command-kind.ts';
-import { entryBytesMax, proposalOf } from '#protocol/entry-data.ts';
+import {
+  entryBytesMax,
+  proposalOf,
+  type TransactionCommit,
+  type TransactionStart,
+} from '#protocol/entry-data.ts';
 import { outcomeBytesOf } from '#protocol/outcome.ts';
 import { encodeProposal, type Proposal } from '#protocol/proposal.ts';
 import { noBytes } from '#protocol/protobuf.ts';
-import { InteractiveTransaction } from './interactive.ts';
+import { digestOf, InteractiveTransaction } from './interactive.ts';
 import type { Marker } from './marker.ts';
 import {
+  conflict,
   keyForgotten,
   lockedByLoad,
   mixedForeignKeys,
@@ -30,19 +36,24 @@ import {
   transactionEnded,
   transactionForgotten,
 } from './refusals.ts';
+import { RowidReservations } from './rowid-reservations.ts';
 import type { EntryId, Executed, StateMachine } from './state-machine.ts';
 import type {
+  BatchRequest,
+  BatchResult,
   CommittedEntry,
+  ConcurrentCommit,
+  ConcurrentStep,
   ExecutedRequest,
   HeldBegin,
   HeldFinish,
   HeldStep,
   RefusedRequest,
-  RequestResult,
   StaleRequest,
   StepResult,
   TicketedRequest,
   Timed,
+  TriedStep,
   WriteBatch,
 } from './writer.ts';
 
@@ -71,7 +82,6 @@ interface Replicating {
 interface Holding {
   readonly kind: 'holding';
   readonly transaction: InteractiveTransaction;
-  readonly seed: Uint8Array;
   readonly startedCpuMs: number;
 }
 
@@ -82,11 +92,14 @@ const idle: Idle = { kind: 'idle' };
 /** The request needs a transaction of its own, so it stays for the next batch. */
 const postponed = { kind: 'postponed' } as const;
 
+type Batch = WriteBatch<BatchRequest>;
+
 /** Executes requests ahead of the log. See `Writer` for the methods. */
 export class Leader {
   readonly #machine: StateMachine;
   readonly #marker: Marker;
   readonly #clock: Clock;
+  readonly #rowids: RowidReservations;
   #state: State = idle;
   #pagesCheckedMs = Number.NEGATIVE_INFINITY;
 
@@ -94,6 +107,7 @@ export class Leader {
     this.#machine = machine;
     this.#marker = marker;
     this.#clock = clock;
+    this.#rowids = new RowidReservations(machine.options.engine);
   }
 
   get isIdle(): boolean {
@@ -101,17 +115,17 @@ export class Leader {
   }
 
   /** From `idle` to `replicating`, unless no request becomes an entry. */
-  execute(batch: WriteBatch): readonly RequestResult[] {
+  execute(batch: Batch): readonly BatchResult[] {
     const { term, firstIndex, requests } = batch;
     invariant(this.isIdle, 'one batch is open at a time');
     invariant(firstIndex === this.#machine.position.index + 1, 'a batch follows the applied log');
     const deadlineMs = this.#clock.monotonicMs() + batchMsMax;
     const entries: CommittedEntry[] = [];
-    const results: RequestResult[] = [];
+    const results: BatchResult[] = [];
     let entryBytes = 0;
     let outcomeBytes = 0;
     for (const request of requests) {
-      if (entryBytes > 0 && entryBytes + request.command.length > batchBytesMax) break;
+      if (entryBytes > 0 && entryBytes + commandBytesOf(request) > batchBytesMax) break;
       const startedMs = this.#clock.monotonicMs();
       const entry = { index: firstIndex + entries.length, term };
       const result = this.#attempt(request.ticket, entry.index, () =>
@@ -119,13 +133,14 @@ export class Leader {
       );
       if (result.kind === 'postponed') break;
       const endedMs = this.#clock.monotonicMs();
-      results.push({ ...result, wallMs: Math.round(endedMs - startedMs) });
+      results.push({ ...result, wallMs: endedMs - startedMs });
+      if (result.kind === 'tried') outcomeBytes += result.json.length;
       if (result.kind === 'executed') {
-        entries.push(entryOf(entry, result, request.render));
+        entries.push(entryOf(entry, result, 'render' in request ? request.render : 0));
         entryBytes += result.entryBytes;
         outcomeBytes += outcomeBytesOf(result.outcome);
-        if (!this.#machine.acceptsMoreEntries) break;
       }
+      if (entries.length > 0 && !this.#machine.acceptsMoreEntries) break;
       if (outcomeBytes > batchOutcomesBytesMax || endedMs > deadlineMs) break;
     }
     this.#marker.write(0);
@@ -145,6 +160,7 @@ export class Leader {
 
   rollback(): void {
     if (this.isIdle) return;
+    if (this.#state.kind === 'replicating') this.#rowids.forgetSkipped();
     this.#state = idle;
     this.#machine.rollback();
   }
@@ -155,52 +171,121 @@ export class Leader {
     this.#limitCachedWork();
     this.#state = {
       kind: 'holding',
-      transaction: new InteractiveTransaction(this.#machine, begin),
-      seed: begin.seed,
+      transaction: new InteractiveTransaction(this.#machine, begin, this.#rowids),
       startedCpuMs: this.#clock.cpuMs(),
     };
   }
 
   /** Stays in `holding`, unless the step is refused or rolls the transaction back. */
   stepHeld(step: HeldStep): StepResult {
-    const result = this.#whileHolding(step, ({ transaction }) => transaction.step(step));
+    const result = this.#whileHolding(step, ({ transaction }) =>
+      transaction.replay(step.replayed ?? []) ? transaction.step(step) : conflict,
+    );
     if (result.kind === 'ran' && result.rolledBack) this.rollback();
     return result;
   }
 
   /** From `holding` to `replicating`, unless the commit is refused. */
   finishHeld(finish: HeldFinish): ExecutedRequest | RefusedRequest {
-    const { term, timeMs } = finish;
-    const machine = this.#machine;
-    const entry = { index: machine.position.index + 1, term };
-    const result = this.#whileHolding(finish, ({ transaction, seed, startedCpuMs }) => {
-      const command = transaction.commandOf(finish);
-      const proposal = proposalOf(
-        { timeMs, seed, command: encodeCommand(command), ...this.#timeAndEngine(finish) },
-        transaction.digestsRows,
-      );
-      const known = machine.idempotency.knownOutcome(command, proposal.clusterTimeMs);
-      // If its idempotency key is taken, the entry must change nothing.
-      if (known !== undefined) machine.rollback();
-      const executed =
-        known === undefined
-          ? transaction.finish(entry, proposal, command)
-          : machine.execute(entry, proposal, command, 0);
-      invariant(executed.kind === 'executed', 'a known command runs no statement');
-      return this.#complete(proposal, executed, startedCpuMs);
-    });
+    const entry = { index: this.#machine.position.index + 1, term: finish.term };
+    const result = this.#whileHolding(finish, ({ transaction, startedCpuMs }) =>
+      this.#finish(transaction, entry, finish, startedCpuMs),
+    );
     if (result.kind === 'executed') {
       this.#state = { kind: 'replicating', entries: [entryOf(entry, result, 0)] };
     }
     return result;
   }
 
-  #executeRequest(
-    request: TicketedRequest,
+  /** Makes an entry of a transaction whose steps have all run. */
+  #finish(
+    transaction: InteractiveTransaction,
     entry: EntryId,
-    batch: WriteBatch,
-  ): ExecutedRequest | StaleRequest | RefusedRequest | typeof postponed {
+    commit: TransactionCommit & Timed & { readonly timeMs: number },
+    startedCpuMs: number,
+  ): ExecutedRequest | RefusedRequest {
     const machine = this.#machine;
+    const command = transaction.commandOf(commit);
+    const inputs = {
+      timeMs: commit.timeMs,
+      seed: transaction.seed,
+      ...this.#timeAndEngine(commit),
+    };
+    const proposal = proposalOf(
+      { command: encodeCommand(command), ...inputs },
+      transaction.digestsRows,
+    );
+    const known = machine.idempotency.knownOutcome(command, proposal.clusterTimeMs);
+    // If its idempotency key is taken, the entry must change nothing.
+    if (known !== undefined) transaction.discard(entry.index);
+    const executed =
+      known === undefined
+        ? transaction.finish(entry, proposal, command)
+        : machine.execute(entry, proposal, command, 0);
+    invariant(executed.kind === 'executed', 'a known command runs no statement');
+    const result = this.#complete(proposal, executed, startedCpuMs);
+    const { outcome } = executed;
+    if (result.kind === 'refused') machine.discardFrom(entry.index);
+    else if (outcome.kind === 'results' && outcome.error === '') transaction.noteCommitted();
+    return result;
+  }
+
+  /** Replays the earlier steps, runs the new one, and undoes them all. */
+  #tryStep(
+    { start, replayed, step }: ConcurrentStep,
+    entry: EntryId,
+    batch: Batch,
+  ): TriedStep | StaleRequest | RefusedRequest | typeof postponed {
+    // Its client would see entries that Raft may never commit.
+    if (this.#machine.hasOpenEntries) return postponed;
+    const [startedMs, startedCpuMs] = [this.#clock.monotonicMs(), this.#clock.cpuMs()];
+    const transaction = this.#concurrent(start, batch);
+    const result = transaction.replay(replayed) ? transaction.tryStep(step) : conflict;
+    transaction.discard(entry.index);
+    if (result === undefined) return { kind: 'needs-writer' };
+    if (result.kind !== 'ran') return result;
+    // The first includes other threads, and the second the time without a core.
+    const cpuMs = Math.min(
+      this.#clock.cpuMs() - startedCpuMs,
+      this.#clock.monotonicMs() - startedMs,
+    );
+    return { ...result, kind: 'tried', digest: digestOf(result.json), cpuMs };
+  }
+
+  /** Replays all steps, after the entries that the batch has so far. */
+  #commitConcurrent(
+    { start, replayed, commit, timeMs }: ConcurrentCommit,
+    entry: EntryId,
+    batch: Batch,
+  ): ExecutedRequest | RefusedRequest | typeof postponed {
+    const startedCpuMs = this.#clock.cpuMs();
+    const transaction = this.#concurrent(start, batch);
+    if (!transaction.canJoin) return postponed;
+    if (!transaction.replay(replayed)) {
+      transaction.discard(entry.index);
+      return conflict;
+    }
+    const { clusterTimeMs } = this.#timeAndEngine(batch);
+    return this.#finish(transaction, entry, { ...commit, timeMs, clusterTimeMs }, startedCpuMs);
+  }
+
+  #concurrent(start: TransactionStart, { digestsRows = false }: Batch): InteractiveTransaction {
+    this.#limitCachedWork();
+    return new InteractiveTransaction(this.#machine, { ...start, digestsRows }, this.#rowids);
+  }
+
+  #executeRequest(
+    request: BatchRequest,
+    entry: EntryId,
+    batch: Batch,
+  ): ExecutedRequest | TriedStep | StaleRequest | RefusedRequest | typeof postponed {
+    const machine = this.#machine;
+    if ('replayed' in request) {
+      if (machine.loads.blocksWrites(this.#timeAndEngine(batch).clusterTimeMs)) return lockedByLoad;
+      return 'step' in request
+        ? this.#tryStep(request, entry, batch)
+        : this.#commitConcurrent(request, entry, batch);
+    }
     if (request.command.length === 0) {
       machine.record({ ...entry, kind: 'barrier', data: noBytes, render: 0 });
       return { kind: 'executed', proposal: undefined, findings: {}, entryBytes: 0 };
@@ -345,6 +430,11 @@ export class Leader {
     return true;
   }
 }
+
+const commandBytesOf = (request: BatchRequest): number =>
+  'replayed' in request
+    ? request.replayed.reduce((sum, { command }) => sum + command.length, 0)
+    : request.command.length;
 
 /** More than the times, seed, engine and digests of a proposal take. */
 const headerBytesMax = 256;

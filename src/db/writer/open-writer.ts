@@ -65,7 +65,7 @@ import { Marker } from './marker.ts';
 import { eraseChanges, findRemnants } from './remnants.ts';
 import type { KeptWrite } from './session.ts';
 import { StateMachine } from './state-machine.ts';
-import type { AppliedBatch, Writer } from './writer.ts';
+import type { AppliedBatch, WriteBatch, Writer } from './writer.ts';
 
 export interface WriterOptions {
   /** Created if missing. */
@@ -321,7 +321,8 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
       );
       return apply(entries, mustPause);
     },
-    execute: (batch) => timed(() => current.leader.execute(batch)),
+    execute: ((batch: WriteBatch) =>
+      timed(() => current.leader.execute(batch))) as Writer['execute'],
     commit: () => apply(current.leader.takeEntries()),
     rollback: () => current.leader.rollback(),
     beginHeld: (begin) => current.leader.beginHeld(begin),

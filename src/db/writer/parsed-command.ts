@@ -27,6 +27,8 @@ export interface SingleStatement {
   readonly last: boolean;
   /** A read in a bulk step. It is left out of the entry, and so must leave no trace. */
   readonly isUnlogged?: boolean;
+  /** Completes the parameters of a write; see step-rowids.ts. */
+  readonly beforeRun?: () => void;
 }
 
 /** Parses a command whose first statement has the number `firstNumber`. */

@@ -37,6 +37,12 @@ export const transactionEnded = refused(
   'Begin a new one.',
 );
 
+export const conflict = refused(
+  'transaction_conflict',
+  'another write has changed what this concurrent transaction saw, so it was rolled back',
+  'Run it again.',
+);
+
 export const transactionForgotten = refused(
   'transaction_ended',
   'the transaction is too old to tell whether it was committed',

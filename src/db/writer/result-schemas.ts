@@ -1,6 +1,7 @@
 // The results of the writer, as the node checks them. writer.ts derives their types.
 import * as Type from 'typebox';
 import {
+  amount,
   bytes,
   errorCode,
   fields,
@@ -15,6 +16,7 @@ import { idempotencyRetentionMs } from '#base/limits.ts';
 import { membershipSchema } from '#db/snapshot/snapshot-schemas.ts';
 import { loadIdBytes } from '#protocol/load-step.ts';
 import { costsSchema, outcomeSchema } from '#protocol/outcome-schema.ts';
+import { firstRowidsSchema } from '#protocol/reserved-rowids.ts';
 
 const engineId = Type.String({ pattern: '^[\\x21-\\x7e]{1,128}$' });
 
@@ -56,26 +58,39 @@ export const refused = fields({
   hint: text,
 });
 
-export const step = kinds([
-  fields({
-    kind: Type.Literal('ran'),
-    /** The elements of `results`, comma separated; UTF-8. */
-    json: bytes,
-    /** A statement failed. */
-    failed: flag,
-    /** SQLite rolled the whole transaction back (`OR ROLLBACK`), and the writer is idle. */
-    rolledBack: flag,
-    /** The step changed nothing, and is left out of the entry. */
-    onlyReads: flag,
-    /** The positions of the statements of a bulk step that belong in the entry, unless all do. */
-    logged: maybe(Type.Array(count())),
-    /** For the authorizer; see schema-prefix.ts. */
-    schemaPrefix: texts,
-    costs: costsSchema,
-  }),
-  stale,
-  refused,
-]);
+export const ran = fields({
+  kind: Type.Literal('ran'),
+  /** The elements of `results`, comma separated; UTF-8. */
+  json: bytes,
+  /** A statement failed. */
+  failed: flag,
+  /** SQLite rolled the whole transaction back (`OR ROLLBACK`), and the writer is idle. */
+  rolledBack: flag,
+  /** The step changed nothing, and is left out of the entry. */
+  onlyReads: flag,
+  /** The positions of the statements of a bulk step that belong in the entry, unless all do. */
+  logged: maybe(Type.Array(count())),
+  /** For the authorizer; see schema-prefix.ts. */
+  schemaPrefix: texts,
+  costs: costsSchema,
+  /** Present if the step has asked for rowids. */
+  firstRowids: maybe(firstRowidsSchema),
+});
+
+export const step = kinds([ran, stale, refused]);
+
+/** A step of a concurrent transaction has run after the earlier ones, and was undone with them. */
+export const tried = fields({
+  ...ran.properties,
+  kind: Type.Literal('tried'),
+  /** See `ReplayedStep`. */
+  digest: Type.String({ maxLength: 64 }),
+  /** The CPU time of all steps together, which is what the next replay will cost. */
+  cpuMs: amount,
+});
+
+/** The step changes the schema or the connection, so its transaction has to hold the writer. */
+export const needsWriter = fields({ kind: Type.Literal('needs-writer') });
 
 export const state = fields({
   appliedIndex: count(),

@@ -342,6 +342,14 @@ export class Session {
     };
   }
 
+  /** Undoes an interactive transaction, and leaves the entries before it as they are. */
+  discard(): void {
+    const level = this.#savepoints.outermost;
+    if (level === undefined) return;
+    this.#savepoints.rollBackTo(level);
+    this.#savepoints.close();
+  }
+
   /** In a bulk step, each statement has the whole limit on results, as if it were sent alone. */
   #stopsBefore({ at }: SingleStatement, texts: readonly string[], bulk?: BulkLimit): boolean {
     if (bulk === undefined || at > 0) return false;
@@ -464,6 +472,7 @@ export class Session {
     this.#schemaTouched ||= touchesSchema(parsed);
     // TEMP objects and a needless IF NOT EXISTS leave other requests' authorizations valid.
     const version = mayChangeNothing(parsed) ? runner.schemaVersion() : undefined;
+    single.beforeRun?.();
     let outcome = runner.run(single, render);
     if (!this.#transactions.open) return outcome;
     this.#keptWrites?.push({ parsed, outcome });

@@ -212,8 +212,7 @@ export class StateMachine {
     for (const failure of execution?.failures ?? []) failures.set(failure.statement, failure);
     let keys = this.#initialEnforcement(command, steps, execution);
     const digestsRows = proposal.digestsRows === true;
-    if (this.hasOpenEntries && !this.#canJoin(keys, digestsRows, steps))
-      return { kind: 'needs-own-transaction' };
+    if (!this.canJoin(keys, digestsRows, steps)) return { kind: 'needs-own-transaction' };
     this.runner.digestRows(digestsRows);
     const known = this.idempotency.knownOutcome(command, proposal.clusterTimeMs);
     if (known !== undefined) return this.#skip(entry, proposal, command, keys, known);
@@ -240,6 +239,18 @@ export class StateMachine {
       keys = next;
       failures.clear();
     }
+  }
+
+  /** Whether an entry can follow the open ones, if there are any, in their transaction. */
+  canJoin(keys: KeyEnforcement, digestsRows: boolean, steps: readonly ParsedCommand[]): boolean {
+    if (!this.hasOpenEntries) return true;
+    const changesSchema = steps.some(({ statements }) =>
+      statements.some(({ parsed }) => parsed !== undefined && touchesSchema(parsed)),
+    );
+    const { runner } = this;
+    return (
+      (keys === 'on') === runner.keys.enforced && digestsRows === runner.rows.isOn && !changesSchema
+    );
   }
 
   /** Opens the session of the next entry. `steps` are those that are known now. */
@@ -452,16 +463,6 @@ export class StateMachine {
   ): KeyEnforcement {
     if (execution !== undefined) return execution.foreignKeys ? 'on' : 'off';
     return enforcementAtFirstWrite(first?.statements ?? [], foreignKeys);
-  }
-
-  #canJoin(keys: KeyEnforcement, digestsRows: boolean, steps: readonly ParsedCommand[]): boolean {
-    const changesSchema = steps.some(({ statements }) =>
-      statements.some(({ parsed }) => parsed !== undefined && touchesSchema(parsed)),
-    );
-    const { runner } = this;
-    return (
-      (keys === 'on') === runner.keys.enforced && digestsRows === runner.rows.isOn && !changesSchema
-    );
   }
 
   /** Makes an entry of a command whose outcome is known, without running its statements. */

@@ -57,6 +57,7 @@ import { isRead, type ParsedCommand, type SingleStatement } from './parsed-comma
 import { RowDigest } from './row-digest.ts';
 import { alterColumn, editSchema, UnfitRows } from './schema-edit.ts';
 import type { TransactionControl } from './transactions.ts';
+import { VirtualReach } from './virtual-reach.ts';
 
 /** The outcome of a statement. */
 export interface StatementOutcome {
@@ -103,6 +104,9 @@ export class StatementRunner {
    * their storage depends on the grouping, so each write then gets a savepoint.
    */
   #hasVirtualTables = false;
+  #virtualReach: VirtualReach | undefined;
+  /** A write of the open transaction may have reached a virtual table. */
+  #hasReachedVirtual = false;
   #seesCounters = true;
   #needsReset = false;
   /** The request-scoped pragmas that are on. All are off between entries. */
@@ -176,6 +180,7 @@ export class StatementRunner {
    */
   reset(): void {
     this.resetPragmas();
+    this.#hasReachedVirtual = false;
     if (!this.#needsReset) return;
     runInternal(() => {
       if (this.#engine.value(temporaryObjectsSql) !== null) {
@@ -193,7 +198,7 @@ export class StatementRunner {
   /** Call after a rollback. `withSchema` means that it may have undone schema changes. */
   afterRollback(withSchema: boolean): void {
     // Virtual tables keep settings in memory that a rollback does not restore.
-    this.#needsReset ||= this.#hasVirtualTables;
+    this.#needsReset ||= this.#hasReachedVirtual;
     if (!withSchema) return;
     this.#engine.reloadSchema();
     this.#invalidateSchema();
@@ -318,6 +323,7 @@ export class StatementRunner {
       const text = asRead ? formatEmptyResult(render, 0) : formatWriteResult(render, 0n, 0, 0);
       return { code: '', ...noEffect, text };
     }
+    if (this.#hasVirtualTables && !this.#hasReachedVirtual) this.#noteVirtualReach(parsed);
     const neededReset = this.#needsReset;
     this.#needsReset ||= touchesSchema(parsed);
     const buildsIndex =
@@ -366,6 +372,12 @@ export class StatementRunner {
     if (versions === this.#schemaVersions()) this.#needsReset = neededReset;
     else this.#afterSchemaChange(parsed, mark);
     return outcome;
+  }
+
+  #noteVirtualReach(parsed: ParsedStatement): void {
+    this.#virtualReach ??= new VirtualReach(this.#engine);
+    this.#hasReachedVirtual =
+      parsed.access === 'write' ? this.#virtualReach.includes(parsed) : parsed.access !== 'read';
   }
 
   #schemaVersions(): string {
@@ -480,6 +492,7 @@ export class StatementRunner {
 
   #invalidateStatements(): void {
     this.keys.invalidateSchema();
+    this.#virtualReach = undefined;
     this.texts.invalidatePrepared();
   }
 

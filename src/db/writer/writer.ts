@@ -2,13 +2,16 @@
 //
 // A follower calls `apply` with committed entries. A leader calls `execute`, proposes the entries
 // that it returns, and calls `commit` once Raft has committed all of them, or else `rollback`. An
-// interactive transaction replaces `execute` with `beginHeld`, `stepHeld` and `finishHeld`.
+// interactive transaction replaces `execute` with `beginHeld`, `stepHeld` and `finishHeld`. A
+// concurrent one leaves nothing here between its calls: its steps and its commit are requests of
+// `execute`, and each brings the earlier steps along.
 
 import type { Message } from '#base/json/message-shape.ts';
 import type { CaptureMetrics } from '#db/changes/open-capture.ts';
 import type { Findings, TransactionCommit, TransactionStart } from '#protocol/entry-data.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import type { Proposal } from '#protocol/proposal.ts';
+import type { RowidRequest } from '#protocol/reserved-rowids.ts';
 import type { EntryKind } from '#raft/types.ts';
 import type * as results from './result-schemas.ts';
 
@@ -51,11 +54,11 @@ export interface Timed {
 }
 
 /** Requests to execute in one transaction. */
-export interface WriteBatch extends Timed {
+export interface WriteBatch<Request = TicketedRequest> extends Timed {
   readonly term: number;
   /** The index of the first entry: the applied index plus one. */
   readonly firstIndex: number;
-  readonly requests: readonly TicketedRequest[];
+  readonly requests: readonly Request[];
   /** A member has another SQLite build, so the entries get a digest of their rows. */
   readonly digestsRows?: boolean;
 }
@@ -82,7 +85,7 @@ export interface ExecutedRequest {
 }
 
 export type RequestResult = (ExecutedRequest | StaleRequest | RefusedRequest) & {
-  /** How long the request occupied the writer, in whole milliseconds. */
+  /** How long the request occupied the writer, in milliseconds. */
   readonly wallMs: number;
 };
 
@@ -93,8 +96,7 @@ export interface HeldBegin extends TransactionStart {
 }
 
 /** One request within an interactive transaction. */
-export interface HeldStep extends Timed {
-  readonly ticket: number;
+export interface TransactionStep {
   /**
    * An encoded Command. With `transaction` a failed statement undoes and ends the step. Its
    * `schemaIndex` is that of the committed schema.
@@ -103,7 +105,45 @@ export interface HeldStep extends Timed {
   readonly render: number;
   /** See protocol/bulk-step.ts. It needs `renderBits.hrana`. */
   readonly isBulk?: boolean | undefined;
+  readonly rowids?: readonly RowidRequest[] | undefined;
 }
+
+/** An earlier step of a concurrent transaction. It must give the same result each time. */
+export interface ReplayedStep extends TransactionStep {
+  /** Of all that its client was given. */
+  readonly digest: string;
+  readonly firstRowids?: readonly string[] | undefined;
+}
+
+export interface HeldStep extends TransactionStep, Timed {
+  readonly ticket: number;
+  /** With the first step for which a concurrent transaction holds the writer: its earlier ones. */
+  readonly replayed?: readonly ReplayedStep[] | undefined;
+}
+
+interface ConcurrentRequest {
+  readonly ticket: number;
+  readonly start: TransactionStart;
+  readonly replayed: readonly ReplayedStep[];
+}
+
+/** Runs on the committed state, so it must precede the requests of its batch that are logged. */
+export interface ConcurrentStep extends ConcurrentRequest {
+  readonly step: TransactionStep;
+}
+
+export interface ConcurrentCommit extends ConcurrentRequest {
+  readonly commit: TransactionCommit;
+  /** The time of the commit, in milliseconds since 1970. */
+  readonly timeMs: number;
+}
+
+export type BatchRequest = TicketedRequest | ConcurrentStep | ConcurrentCommit;
+
+/** Only a `ConcurrentStep` has these results. It may also be stale or refused. */
+export type TriedStep = Message<typeof results.tried> | Message<typeof results.needsWriter>;
+
+export type BatchResult = RequestResult | (TriedStep & Pick<RequestResult, 'wallMs'>);
 
 /** After `stale` the transaction continues. After `refused` it has been rolled back. */
 export type StepResult = Message<typeof results.step>;
@@ -154,6 +194,7 @@ export interface Writer {
    * transaction stays open if any result is `executed`; otherwise the writer is idle again.
    */
   execute(batch: WriteBatch): readonly RequestResult[];
+  execute(batch: WriteBatch<BatchRequest>): readonly BatchResult[];
   /** Commits what `execute` or `finishHeld` left open. @throws as `apply` */
   commit(): AppliedBatch;
   /** Discards an open batch or interactive transaction, if there is one. */

@@ -76,8 +76,19 @@ const ownLimitCodes: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'statement_too_expensive',
 ]);
 
-export const transactionLost = ({ code, message }: WriteRefusal): Failure =>
-  ownLimitCodes.has(code)
+/** Whether a refusal says that its transaction is over, and not that this one call has failed. */
+export const hasEnded = (code: ErrorCode): boolean =>
+  code === 'transaction_ended' || code === 'transaction_conflict';
+
+const conflict = new Failure(
+  'SQLITE_BUSY',
+  'Another write has changed what this concurrent transaction saw, so nothing of it was committed; roll back and start again',
+  'SQLITE_BUSY_SNAPSHOT',
+);
+
+export const transactionLost = ({ code, message }: WriteRefusal): Failure => {
+  if (code === 'transaction_conflict') return conflict;
+  return ownLimitCodes.has(code)
     ? new Failure(
         'TRANSACTION_TOO_LARGE',
         `Nothing of this transaction was committed, and it would exceed the same limit again; roll back, and do the work in smaller transactions (${message})`,
@@ -86,3 +97,4 @@ export const transactionLost = ({ code, message }: WriteRefusal): Failure =>
         lossCodes[code] ?? 'TRANSACTION_CLOSED',
         `Nothing of this transaction was committed; roll back and start again (${message})`,
       );
+};

@@ -15,6 +15,7 @@ import { isDenial } from '#service/caller.ts';
 import { splitSql } from '#service/sql-text.ts';
 import { Attempt, DeadlineMissed, Interrupted, isTransient, OutcomeUnknown } from './attempt.ts';
 import { type Baton, formatBaton, type IdleState, parseBaton } from './batons.ts';
+import { hasEnded } from './failures.ts';
 import {
   Failure,
   pipelineBody,
@@ -366,7 +367,7 @@ const commitOrLookUp = async (
     if (!(error instanceof CodedError)) throw error;
     const { code, message, details } = error;
     if (isDenial(code)) throw new OutcomeUnknown(message);
-    if (code !== 'transaction_ended') {
+    if (!hasEnded(code)) {
       attempt.mayBeApplied = true;
       throw new Interrupted(code, message);
     }
@@ -384,7 +385,7 @@ const rollBack = async (exchange: Exchange, transactionId: string | undefined) =
   try {
     await data.run(callerOfExchange(exchange), { kind: 'transaction-rollback', transactionId });
   } catch (error) {
-    if (!(error instanceof CodedError) || error.code !== 'transaction_ended') throw error;
+    if (!(error instanceof CodedError) || !hasEnded(error.code)) throw error;
   }
 };
 

@@ -9,6 +9,7 @@ import type { ClassifiedSql } from '#service/sql-text.ts';
 import { type Baton, type CarriedTransaction, fitsInBaton, type IdleState } from './batons.ts';
 import type { ConnectionState } from './connection-state.ts';
 import { initialCounters } from './counters.ts';
+import type { Failure } from './messages.ts';
 
 export interface Transaction {
   readonly id: string;
@@ -31,7 +32,7 @@ export interface Transaction {
 export interface SavedStream extends IdleState {
   readonly stored?: readonly (readonly [number, string])[];
   readonly transaction?: Transaction | undefined;
-  readonly aborted?: { readonly code: string; readonly message: string } | undefined;
+  readonly aborted?: Pick<Failure, 'code' | 'message' | 'extended_code'> | undefined;
 }
 
 /** A step of a batch that has yet to run. */

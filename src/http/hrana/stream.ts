@@ -13,7 +13,7 @@ import { unreachable } from '#base/invariant.ts';
 import { type Awaitable, andThen, inOrder } from '#base/io/awaitable.ts';
 import { firstStepBytesMax } from '#base/limits.ts';
 import { findUnsetCounter, mayCallCounters, type UnsetCounter } from '#db/sql/counter-calls.ts';
-import type { Sql } from '#protocol/command.ts';
+import type { Concurrency, Sql } from '#protocol/command.ts';
 import type { BatonClaim } from '#protocol/forward.ts';
 import { foreignKeyMessage, isForeignKeyFailure } from '#protocol/outcome.ts';
 import { refused, type WriteRefusal } from '#protocol/write-request.ts';
@@ -41,6 +41,7 @@ import {
   beginFailure,
   failureOf,
   foreignKeyViolation,
+  hasEnded,
   readOnlyViolation,
   rolledBack,
   sqlError,
@@ -102,6 +103,7 @@ interface SendOptions {
   /** For the first statement. After one that changes rows, the connection has the value. */
   readonly changesFrom?: ChangesSource;
   readonly isBulk?: boolean;
+  readonly concurrency?: Concurrency | undefined;
 }
 
 const initialState: IdleState = { pragmas: initialPragmas, counters: initialCounters };
@@ -109,7 +111,7 @@ const autocommit: State = { kind: 'autocommit' };
 
 const stateFrom = ({ transaction, aborted }: SavedStream): State => {
   if (aborted === undefined) return transaction ? { kind: 'open', transaction } : autocommit;
-  const reason = new Failure(aborted.code, aborted.message);
+  const reason = new Failure(aborted.code, aborted.message, aborted.extended_code);
   return transaction ? { kind: 'lost', transaction, reason } : { kind: 'failed', reason };
 };
 
@@ -306,7 +308,8 @@ export class Stream {
   }
 
   /**
-   * Whether a transaction that may write is open. The leader may have ended it since its last step.
+   * Whether a transaction that may write is open. A concurrent one counts, because any of its steps
+   * may take the writer. The leader may have ended it since its last step.
    */
   get holdsWriter(): boolean {
     return this.#state.kind === 'open' && !this.#state.transaction.readOnly;
@@ -354,12 +357,13 @@ export class Stream {
       return beginAlone();
     // If the stream refused `first`, BEGIN would get the error.
     return andThen(this.#findUnsetCounter([first]), (unset) =>
-      unset === undefined ? this.#beginAndRun(first) : beginAlone(),
+      unset === undefined ? this.#beginAndRun(begin, first) : beginAlone(),
     );
   }
 
-  async #beginAndRun(first: BoundSql): Promise<readonly Output[]> {
-    const reply = await this.#send('transaction-open', [first]);
+  async #beginAndRun({ sql }: BoundSql, first: BoundSql): Promise<readonly Output[]> {
+    const concurrency = sql.kind === 'begin' ? sql.concurrency : undefined;
+    const reply = await this.#send('transaction-open', [first], { concurrency });
     if (reply.kind === 'refused') return [this.#abort(beginFailure(reply))];
     this.#enterTransaction(reply, false);
     // The statement has not run if it was denied, for example.
@@ -379,7 +383,7 @@ export class Stream {
     const { holdsWriter } = this;
     switch (sql.kind) {
       case 'begin':
-        return this.#begin(sql.readOnly);
+        return this.#begin(sql.readOnly, sql.concurrency);
       case 'commit':
         return this.#commit();
       case 'rollback':
@@ -606,7 +610,7 @@ export class Stream {
     if (reply.hasEndedTransaction) this.#endTransaction({ kind: 'failed', reason: rolledBack });
   }
 
-  async #begin(isReadOnly: boolean): Promise<Output> {
+  async #begin(isReadOnly: boolean, concurrency?: Concurrency): Promise<Output> {
     if (!this.isAutocommit)
       return this.#client.counted(sqlError('cannot start a transaction within a transaction'));
     const reply = await (isReadOnly
@@ -614,6 +618,7 @@ export class Stream {
       : this.#client.send({
           kind: 'transaction-open',
           foreignKeys: this.connection.foreignKeysOverride,
+          concurrency,
         }));
     if (reply.kind === 'refused') return this.#abort(beginFailure(reply));
     this.#enterTransaction(reply, isReadOnly);
@@ -651,7 +656,7 @@ export class Stream {
   /**
    * Repeats COMMIT until a leader knows its outcome, or returns undefined if none does in time.
    * That is safe, because a leader only looks up a transaction that is no longer open. Of the
-   * refusals, only `transaction_ended` is an outcome: the others say that the repeat has failed.
+   * refusals, only those of `hasEnded` are outcomes: the others say that the repeat has failed.
    */
   async #retryCommit(): Promise<Answer<'transaction-commit'> | undefined> {
     const untilMs = performance.now() + commitRetryMsMax;
@@ -660,7 +665,7 @@ export class Stream {
       await new Promise((resolve) => setTimeout(resolve, commitRetryMs));
       const reply = await this.#sendControl('transaction-commit', claim);
       if (reply.kind !== 'refused') return reply;
-      if (reply.code === 'transaction_ended' && reply.applied === 'no') return reply;
+      if (hasEnded(reply.code) && reply.applied === 'no') return reply;
       if (isDenial(reply.code) || reply.code === 'killed') break;
     }
     return undefined;
@@ -772,7 +777,7 @@ export class Stream {
     { texts, statements }: Sql,
     options: SendOptions,
   ): Promise<Answer<Kind>> {
-    const { atomic: transaction = false, hasUserLevel = false, isBulk } = options;
+    const { atomic: transaction = false, hasUserLevel = false, isBulk, concurrency } = options;
     const transactionId = this.#transaction?.id;
     const foreignKeys = this.connection.foreignKeysOverride;
     const guardsReplace = this.connection.guardsReplace;
@@ -787,6 +792,7 @@ export class Stream {
       foreignKeys,
       guardsReplace,
       isBulk,
+      concurrency,
     };
     if (claim === undefined) return this.#client.send<Kind>(request, hasUserLevel);
     return this.#client.send<Kind>(request).then((reply) => this.#settleClaim(reply));

@@ -1,7 +1,7 @@
 // Lists and cancels the requests that are running on this node, or on any member.
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import * as Type from 'typebox';
-import { queryStates } from '#base/json/cluster-overview.ts';
+import { concurrentFlag, queryStates } from '#base/json/cluster-overview.ts';
 import { closedObject, count } from '#base/json/shapes.ts';
 import { empty } from '#http/openapi/schemas.ts';
 import { querySchema } from '#http/query-parameters.ts';
@@ -18,6 +18,7 @@ const runningQuery = closedObject({
   acknowledged_writes: Type.Optional(count()),
   ms: count(),
   state: Type.Enum(queryStates),
+  concurrent: concurrentFlag,
   node: Type.Optional(Type.String({ description: 'With cluster: the member that has it.' })),
 });
 
@@ -37,7 +38,7 @@ export const queriesRoutes: FastifyPluginAsyncTypebox = async (app) => {
     url: '/queries',
     config: { permissions: ['status'] },
     schema: {
-      summary: 'Lists running requests and the transaction that holds the writer, longest first.',
+      summary: 'Lists running requests and open transactions, longest first.',
       querystring: querySchema('cluster', 'pretty'),
       response: { 200: queryList },
     },

@@ -11,7 +11,12 @@ import { isTransactionId } from '#protocol/command.ts';
 import { holderOf } from '#protocol/forward.ts';
 import { idempotencyKeyOf, parseJsonBody, runRequest, runStatements } from './statements.ts';
 
-const stepErrors: readonly ErrorCode[] = [...dataErrors, 'leadership_lost', 'transaction_ended'];
+const stepErrors: readonly ErrorCode[] = [
+  ...dataErrors,
+  'leadership_lost',
+  'transaction_ended',
+  'transaction_conflict',
+];
 
 /** For a step. The data service requires the others, unless the transaction is read-only. */
 const permissions = ['query'] as const;
@@ -45,10 +50,13 @@ export const transactionRoutes: FastifyPluginAsyncTypebox = async (app) => {
     },
     schema: {
       summary: 'Opens an interactive transaction.',
-      querystring: querySchema('pretty', 'timeout', 'redirect'),
+      querystring: querySchema('concurrent', 'pretty', 'timeout', 'redirect'),
       response: { 200: opened, 301: redirected },
     },
-    handler: async (_request, reply) => runRequest(reply, { kind: 'transaction-open' }),
+    handler: async (request, reply) => {
+      const concurrency = request.state.parameters.concurrent ? 'replayed' : undefined;
+      return runRequest(reply, { kind: 'transaction-open', concurrency });
+    },
   });
 
   app.route({

@@ -27,6 +27,7 @@ export interface ForwardRequest {
   attempt: BeginAttempt | null;
   guardsReplace?: boolean;
   issuance: Issuance | null;
+  concurrency?: number;
 }
 
 export declare const ForwardRequestSchema: Schema<ForwardRequest>;

@@ -36,6 +36,11 @@ const descriptor = {
          "oneof": [
           "guardsReplace"
          ]
+        },
+        "_concurrency": {
+         "oneof": [
+          "concurrency"
+         ]
         }
        },
        "fields": {
@@ -164,6 +169,13 @@ const descriptor = {
         "issuance": {
          "type": "Issuance",
          "id": 30
+        },
+        "concurrency": {
+         "type": "uint32",
+         "id": 32,
+         "options": {
+          "proto3_optional": true
+         }
         }
        },
        "reserved": [

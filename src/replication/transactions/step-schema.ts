@@ -1,9 +1,11 @@
 // The steps of a transaction, as an API server sends them to its node. The node checks each against
 // this schema, because it does not trust a process that clients can reach.
 import * as Type from 'typebox';
-import { bytes, fields, flag, kinds, maybe, text } from '#base/json/message-shape.ts';
+import { bytes, fields, flag, kinds, type Message, maybe, text } from '#base/json/message-shape.ts';
 import { count } from '#base/json/shapes.ts';
+import { concurrencies } from '#protocol/command.ts';
 import { batonTokenLengthMax, callerTextLengthMax } from '#protocol/forward.ts';
+import { rowidRequestSchema } from '#protocol/reserved-rowids.ts';
 
 /**
  * A time limit in milliseconds. Any number passes, because clients can choose a negative or
@@ -49,12 +51,15 @@ const statements = {
   frees: maybe(flag),
   /** The format of the results, as a combination of `renderBits`. */
   render: count(),
+  /** Only in a concurrent transaction. See protocol/reserved-rowids.ts. */
+  rowids: maybe(Type.Array(rowidRequestSchema)),
   /** For the list of running requests: how many statements it has, and the last without values. */
   shown: maybe(fields({ statements: count(), text: shownText })),
 };
 
 export const transactionStepSchema = kinds([
-  // Waits for the writer. `foreignKeys` overrides the cluster's setting.
+  // Waits for the writer, unless its steps are replayed.
+  // `foreignKeys` overrides the cluster's setting.
   fields({
     ...caller,
     kind: Type.Literal('open'),
@@ -62,6 +67,9 @@ export const transactionStepSchema = kinds([
     /** The client's IP address. */
     address: maybe(name),
     foreignKeys: maybe(flag),
+    concurrency: maybe(Type.Enum([...concurrencies])),
+    /** The user's own limit on a write also raises those on total time and on pauses. */
+    userTimeoutMs: timeouts.userTimeoutMs,
     startWithinMs,
     attempt: maybe(fields({ key: name, number: count() })),
     /**
@@ -100,6 +108,16 @@ export const transactionStepSchema = kinds([
   }),
   // After a lost reply it may be sent again, also to a new leader, which looks up the outcome.
   // `key` is the Idempotency-Key, or empty.
-  fields({ ...continuation, kind: Type.Literal('commit'), key: text }),
+  fields({ ...continuation, kind: Type.Literal('commit'), credential, key: text }),
   fields({ ...continuation, kind: Type.Literal('rollback') }),
 ]);
+
+/** One call of an API server. */
+export type TransactionStep = Message<typeof transactionStepSchema>;
+
+export type StepOf<Kind> = Extract<TransactionStep, { readonly kind: Kind }>;
+
+/** A step without its caller. The condition applies `Omit` to each kind of step separately. */
+export type TransactionAction<Step = TransactionStep> = Step extends unknown
+  ? Omit<Step, keyof typeof caller>
+  : never;

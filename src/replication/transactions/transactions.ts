@@ -1,13 +1,14 @@
-// Interactive transactions on the leader. One is open at a time and holds the writer; the others
-// wait in the write queue. This module assigns their ids, binds them to their user and expires
-// them. See docs/guides/transactions.md.
+// Interactive transactions on the leader. This module assigns their ids, binds them to their user
+// and passes their calls to the sequencer. See docs/guides/transactions.md.
+//
+// An ordinary transaction waits for the writer at BEGIN, and holds it to its end. A concurrent one
+// holds nothing: its steps and its commit wait in the queue like writes. For a step that cannot run
+// that way, it takes the writer after all, and is an ordinary one from then on.
 
 import { createHash } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
-import { invariant, unreachable } from '#base/invariant.ts';
+import { invariant } from '#base/invariant.ts';
 import type { Random } from '#base/io/random.ts';
-import type { TransactionState } from '#base/json/cluster-overview.ts';
-import type { Message } from '#base/json/message-shape.ts';
 import { firstStepBytesMax, transactionTotalMs } from '#base/limits.ts';
 import type { Logger } from '#base/telemetry/logger.ts';
 import {
@@ -16,117 +17,46 @@ import {
   StatementStatistics,
 } from '#base/telemetry/statement-statistics.ts';
 import { bulkStepBytesMax } from '#protocol/bulk-step.ts';
-import type { Command } from '#protocol/command.ts';
+import { type Idempotency, transactionIdOf } from '#protocol/command.ts';
 import { encodeCommand } from '#protocol/command-codec.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import type { StatementCost } from '#protocol/statement-cost.ts';
 import {
+  notLeader,
   refused,
   stepInProgress,
   type WriteRefusal,
   type WriteReply,
-  type WriteRequest,
 } from '#protocol/write-request.ts';
-import type { WritePath } from '#replication/write-path.ts';
+import { rolledBackBySqlite } from '#replication/sequencer.ts';
+import type { WritePath, WriteTimeouts } from '#replication/write-path.ts';
+import type {
+  BeginRequest,
+  CommitRequest,
+  StepReply,
+  StepRequest,
+} from '#replication/writer-requests.ts';
 import { BatonTokens } from './baton-tokens.ts';
-import { BeginAttempts, superseded } from './begin-attempts.ts';
+import { BeginAttempts } from './begin-attempts.ts';
 import { IdleStreams } from './idle-streams.ts';
-import type { caller, transactionStepSchema } from './step-schema.ts';
+import { type ListedTransaction, OpenTransaction } from './open-transaction.ts';
+import { ReplayBudget } from './replay-budget.ts';
+import {
+  clientRollback,
+  commitReplyFrom,
+  noSuchTransaction,
+  type ReplyCallback,
+  resultLabelOf,
+  rollbackReply,
+  stepRefusalFrom,
+  superseded,
+  type TransactionReply,
+} from './replies.ts';
+import type { StepOf, TransactionStep } from './step-schema.ts';
 
-/** One call of an API server. step-schema.ts describes each kind. */
-export type TransactionStep = Message<typeof transactionStepSchema>;
-
-/** A step without its caller. The condition applies `Omit` to each kind of step separately. */
-export type TransactionAction<Step = TransactionStep> = Step extends unknown
-  ? Omit<Step, keyof typeof caller>
-  : never;
-
-/** The reply to statements that were executed. Their SQL errors are part of `json`. */
-export interface RanReply {
-  readonly kind: 'ran';
-  /** The elements of `results` as UTF-8, in the format that the step's `render` asked for. */
-  readonly json: Uint8Array;
-  /** False if the transaction ended with this step, as after a conflict with `OR ROLLBACK`. */
-  readonly open: boolean;
-  readonly costs: readonly StatementCost[];
-}
-
-export type TransactionReply =
-  /** The limits are the leader's `db.transaction*` settings, which a follower's may not equal. */
-  | {
-      readonly kind: 'opened';
-      readonly id: string;
-      readonly blockMs: number;
-      readonly idleMs: number;
-      readonly totalMs: number;
-      /** Absent unless the step's first statements ran. */
-      readonly first?: RanReply;
-    }
-  /** `prefix` is the SQL that the authorizer has to replay on the committed schema. */
-  | {
-      readonly kind: 'state';
-      readonly revision: number;
-      readonly prefix: readonly string[];
-      readonly foreignKeys: boolean | undefined;
-    }
-  | RanReply
-  /** `index` is that of the transaction's log entry. */
-  | { readonly kind: 'committed'; readonly index: number }
-  | { readonly kind: 'rolled-back' }
-  /** Answers `stream-save`, `stream-resume` and `claim`. `state` is empty unless one was found. */
-  | { readonly kind: 'stream'; readonly state: string }
-  /** Nothing ran: the statements must be authorized again, for this schema. */
-  | { readonly kind: 'schema-changed'; readonly schemaIndex: number }
-  /** `expired` is set with `transaction_ended` if a time limit ended it. */
-  | (WriteRefusal & { readonly expired?: boolean });
-
-/** The open transaction, as `/queries` lists it and the log describes it. */
-export interface ListedTransaction {
-  /** For `kill`. It does not reveal the ID with which the transaction can be continued. */
-  readonly id: string;
-  readonly user: string;
-  readonly address: string;
-  readonly state: TransactionState;
-  /** Its last statement, truncated and without values. */
-  readonly text: string;
-  readonly statements: number;
-  /** The time since it got the writer. */
-  readonly ms: number;
-}
-
-type StepOf<Kind> = Extract<TransactionStep, { readonly kind: Kind }>;
 type ContinuingStep = StepOf<'inspect' | 'run' | 'commit' | 'rollback'>;
-type ReplyCallback = (reply: TransactionReply) => void;
 
-interface OpenTransaction {
-  readonly id: string;
-  readonly user: string;
-  readonly address: string;
-  /** Of the request that opened it. */
-  readonly requestId: string;
-  /** The IDs of the credentials that have opened it or run statements in it. */
-  readonly credentials: Set<string>;
-  readonly foreignKeys: boolean | undefined;
-  readonly openedMs: number;
-  phase: 'awaiting-step' | 'running-step';
-  /** Runs only between steps. During one, the writer's watchdog limits the time. */
-  expiryTimer: NodeJS.Timeout | undefined;
-  /** When the last step ended, by `performance.now()`. */
-  idleSinceMs: number;
-  /** The sum of the completed pauses between steps, for the statistics. */
-  idleMs: number;
-  /** Counts the steps that were started, to detect one between `inspect` and `run`. */
-  revision: number;
-  /** Its statements that affect authorization. Readers cannot see uncommitted schema changes. */
-  prefix: readonly string[];
-  /**
-   * A step was granted the longer time limit, as for a schema change. The limit covers all steps
-   * together, so returning to the shorter one could kill the next step at once.
-   */
-  long: boolean;
-  statements: number;
-  lastStatement: string;
-}
+/** The first step waits for the writer in place of BEGIN, if that does not. */
+type RunStep = StepOf<'run'> & Pick<StepOf<'open'>, 'startWithinMs'>;
 
 const idBytes = 16;
 /** For each user, the reasons of this many lost transactions are kept for their next steps. */
@@ -140,20 +70,13 @@ export const usersWithReasonsMax = 2048;
 /** With these codes and `applied: no`, the API server retries on the next leader. */
 const leadershipCodes = new Set(['no_leader', 'not_leader', 'leadership_lost']);
 
-/**
- * These codes invite a retry, which cannot succeed for a step whose transaction has ended with the
- * refusal. They are reported as a rollback instead.
- */
-const retryCodes = new Set(['not_ready', 'not_leader', 'database_locked']);
-
-const noSuchTransaction = refused(
-  'transaction_ended',
-  'no such transaction is open at the leader: it was ended, ran out of time, or the leader changed',
-);
-const clientRollback = refused('transaction_ended', 'its client asked for a rollback');
 const bulkStepTooLarge = refused(
   'body_too_large',
   `consecutive statements of a batch have grown to more than ${bulkStepBytesMax} bytes`,
+);
+const tooManyOpen = refused(
+  'queue_full',
+  'too many concurrent transactions are open; end some, or run fewer at once',
 );
 const killedByOperator = refused('killed', 'a user with the permission kill ended it');
 const userChanged = refused(
@@ -165,25 +88,38 @@ const userChanged = refused(
 const hasWrongAssumption = (transaction: OpenTransaction, step: StepOf<'run'>): boolean => {
   const hasInspected = step.revision !== undefined;
   if (hasInspected) return false;
-  return transaction.prefix.length > 0 || transaction.foreignKeys !== step.foreignKeys;
+  return transaction.prefix.length > 0 || transaction.opening.foreignKeys !== step.foreignKeys;
 };
 
 /**
  * Serves the transaction steps of all API servers of a node. It uses callbacks, as the sequencer
- * does, so that both always agree on which transaction is open.
+ * does, so that both always agree on which transaction holds the writer.
  */
 export class LeaderTransactions {
   /** The number of transactions finished on this node, by result. */
-  readonly resultCounts = { committed: 0, rolled_back: 0, killed: 0, expired: 0, lost: 0 };
+  readonly resultCounts = {
+    committed: 0,
+    rolled_back: 0,
+    conflict: 0,
+    killed: 0,
+    expired: 0,
+    /** It expired without holding the writer, and so has delayed nothing. */
+    abandoned: 0,
+    lost: 0,
+  };
+  /** Of concurrent ones: commits that never held the writer, and those that came to hold it. */
+  readonly concurrentCounts = { committed: 0, fallbacks: 0 };
   /** For how long each user's finished transactions held the writer between their steps. */
   readonly statistics = new StatementStatistics();
   readonly #writes: WritePath;
   readonly #streams: IdleStreams;
   readonly #tokens = new BatonTokens();
-  readonly #attempts: BeginAttempts;
+  readonly #attempts = new BeginAttempts();
+  readonly #budget = new ReplayBudget();
   readonly #random: Pick<Random, 'bytes'>;
   readonly #log: Pick<Logger, 'warn'>;
-  #open: OpenTransaction | undefined;
+  /** By ID, until the outcome of the commit is known. */
+  readonly #open = new Map<string, OpenTransaction>();
   /** Why transactions ended without a commit: by user, then by id. */
   readonly #reasons = new LRUCache<string, LRUCache<string, WriteRefusal>>({
     max: usersWithReasonsMax,
@@ -191,29 +127,46 @@ export class LeaderTransactions {
 
   constructor(writes: WritePath, random: Pick<Random, 'bytes'>, log: Pick<Logger, 'warn'>) {
     this.#writes = writes;
-    this.#attempts = new BeginAttempts(writes.sequencer);
     this.#log = log;
     this.#random = random;
     this.#streams = new IdleStreams(
       Math.max(transactionTotalMs, writes.settings.transactionTotalMs),
     );
+    // The sequencer ends the one that holds the writer, after a step that is running.
+    writes.onDeposed(() => this.#endAll(({ holdsWriter }) => !holdsWriter, notLeader));
   }
 
-  /** How many are open: 0 or 1. */
   get size(): number {
-    return this.#open === undefined ? 0 : 1;
+    return this.#uncommitted.length;
   }
 
-  /** The transaction that holds the writer, if any. */
-  get listed(): ListedTransaction | undefined {
-    return this.#open && describeTransaction(this.#open);
+  get listed(): readonly ListedTransaction[] {
+    return this.#uncommitted.map(({ listed }) => listed);
   }
 
-  /** Rolls back the open transaction if it is listed with this ID. Returns whether it did. */
+  get #uncommitted(): readonly OpenTransaction[] {
+    return [...this.#open.values()].filter(({ committers }) => committers === undefined);
+  }
+
+  /** Rolls back the transaction that is listed with this ID. Returns whether there is one. */
   kill(listedId: string): boolean {
-    if (this.listed?.id !== listedId) return false;
-    this.#writes.sequencer.rollBackHeld(killedByOperator);
-    return true;
+    const transaction = this.#uncommitted.find(({ listed }) => listed.id === listedId);
+    if (transaction !== undefined) this.#end(transaction, killedByOperator);
+    return transaction !== undefined;
+  }
+
+  /**
+   * Rolls back the transactions of which a credential has lost its rights. Call it when the users
+   * change, or statements that may no longer run could still be committed.
+   */
+  rollBackIf(isRevoked: (user: string, credential: string) => boolean): void {
+    const matches = ({ user, credentials }: OpenTransaction): boolean =>
+      credentials.values().some((credential) => isRevoked(user, credential));
+    this.#endAll(matches, userChanged);
+    for (const transaction of this.#open.values()) {
+      if (transaction.pending?.kind === 'commit' && matches(transaction))
+        this.#writes.sequencer.withdraw(transaction.pending, userChanged);
+    }
   }
 
   /**
@@ -221,6 +174,7 @@ export class LeaderTransactions {
    * `refused`, with the code of any write or one of these:
    *
    * - `transaction_ended`: the transaction is over or another user's, or the baton is used.
+   * - `transaction_conflict`: a concurrent transaction has seen what is no longer true.
    * - `queue_full`: another step of the same transaction is running, or came in between.
    * - `key_reused`: the Idempotency-Key of a commit belongs to another request.
    */
@@ -247,25 +201,25 @@ export class LeaderTransactions {
   }
 
   #continue(step: ContinuingStep, done: ReplyCallback): void {
-    const transaction = this.#open;
+    const transaction = this.#open.get(step.id);
     // Another user's transaction counts as unknown, so that a leaked ID is of no use.
-    if (transaction?.id !== step.id || transaction.user !== step.user) {
+    if (transaction?.user !== step.user) {
       this.#answerNotOpen(step, done);
-      return;
-    }
-    // This precedes the check of the phase, so that a client can interrupt a slow step.
-    if (step.kind === 'rollback') {
-      this.#writes.sequencer.rollBackHeld(clientRollback);
+    } else if (transaction.committers !== undefined) {
+      // A lookup could overtake a commit that waits in the queue, and say that there is none.
+      if (step.kind === 'commit') transaction.committers.push(done);
+      else done(noSuchTransaction);
+    } else if (step.kind === 'rollback') {
+      // This precedes the check of the phase, so that a client can interrupt a slow step.
+      this.#end(transaction, clientRollback);
       done({ kind: 'rolled-back' });
-      return;
-    }
-    if (transaction.phase === 'running-step') {
+    } else if (!transaction.isBetweenSteps) {
       done(stepInProgress);
     } else if (step.kind === 'commit') {
-      this.#commit(step, done);
+      this.#commit(transaction, step, done);
     } else if (step.kind === 'inspect' || hasWrongAssumption(transaction, step)) {
-      const { revision, prefix, foreignKeys } = transaction;
-      done({ kind: 'state', revision, prefix, foreignKeys });
+      const { revision, prefix, opening } = transaction;
+      done({ kind: 'state', revision, prefix, foreignKeys: opening.foreignKeys });
     } else {
       this.#run(transaction, step, done);
     }
@@ -277,17 +231,6 @@ export class LeaderTransactions {
     // This may repeat a COMMIT that succeeded. A refusal would make the client write it all again.
     else if (step.kind === 'commit') this.#lookUp(step, done);
     else done(noSuchTransaction);
-  }
-
-  /**
-   * Rolls back the open transaction if one of its credentials has lost its rights. Call it when the
-   * users change, or statements that may no longer run could still be committed.
-   */
-  rollBackIf(isRevoked: (user: string, credential: string) => boolean): void {
-    if (this.#open === undefined) return;
-    const { user, credentials } = this.#open;
-    if ([...credentials].some((credential) => isRevoked(user, credential)))
-      this.#writes.sequencer.rollBackHeld(userChanged);
   }
 
   /**
@@ -314,129 +257,220 @@ export class LeaderTransactions {
         }
         // A refusal has no ID with which the client could roll back, so the transaction would block
         // all writes until it expires.
-        if (this.#open?.id === opened.id) this.#writes.sequencer.rollBackHeld(reply);
+        const transaction = this.#open.get(opened.id);
+        if (transaction !== undefined) this.#end(transaction, reply);
         done(reply);
       });
     });
   }
 
-  #begin(step: StepOf<'open'>, done: ReplyCallback): void {
-    if (step.attempt !== undefined && !this.#attempts.admit(step.user, step.attempt)) {
-      done(superseded);
+  #begin(step: OpenTransaction['opening'], done: ReplyCallback): void {
+    const { user, foreignKeys, concurrency } = step;
+    const refusal = this.#objectionTo(step);
+    if (refusal !== undefined) {
+      done(refusal);
       return;
     }
-    const { sequencer, commitIndex, settings } = this.#writes;
-    const random = Buffer.from(this.#random.bytes(idBytes)).toString('hex');
-    // With the index, a later lookup can tell "never committed" from "committed so long ago that
-    // the record may be gone". See `transactionStartIndex`.
-    const id = `${commitIndex.toString(36)}-${random}`;
-    const { user, address = '', requestId, credential = '', foreignKeys } = step;
-    const onOpened = (reply: WriteReply): void => {
-      if (reply.kind === 'refused') {
-        done(reply);
-        return;
-      }
-      const openedMs = performance.now();
-      this.#open = {
-        id,
-        user,
-        address,
-        requestId,
-        credentials: new Set([credential]),
-        foreignKeys,
-        openedMs,
-        phase: 'awaiting-step',
-        expiryTimer: undefined,
-        idleSinceMs: openedMs,
-        idleMs: 0,
-        revision: 0,
-        prefix: [],
-        long: false,
-        statements: 0,
-        lastStatement: 'BEGIN',
-      };
+    const writes = this.#writes;
+    const id = transactionIdOf(writes.commitIndex, this.#random.bytes(idBytes), concurrency);
+    const record = writes.recordOf({ id, user, ...(foreignKeys !== undefined && { foreignKeys }) });
+    const open = (): OpenTransaction => {
+      const parts = { id, record, term: writes.term };
+      const transaction = new OpenTransaction(parts, step, writes.settings);
+      this.#open.set(id, transaction);
       this.#tokens.add(user, id);
-      this.#awaitNextStep(this.#open);
-      done({
-        kind: 'opened',
-        id,
-        blockMs: settings.transactionBlockMs,
-        idleMs: settings.transactionIdleMs,
-        totalMs: settings.transactionTotalMs,
-      });
+      return transaction;
     };
-    const request = this.#requestFor(step, id, { foreignKeys });
-    sequencer.hold(request, onOpened, (reason) => this.#onLost(user, id, reason));
+    const reply = (transaction: OpenTransaction): void => {
+      this.#awaitNextStep(transaction);
+      const { transactionBlockMs: blockMs, transactionIdleMs: idleMs } = writes.settings;
+      done({ kind: 'opened', id, blockMs, idleMs, totalMs: transaction.totalMs });
+    };
+    if (concurrency === 'replayed') {
+      const transaction = open();
+      this.#budget.count(transaction);
+      reply(transaction);
+      return;
+    }
+    const request = { ...this.#beginRequestOf(step, record), attempt: step.attempt };
+    const onBegun = (failure?: WriteRefusal): void => {
+      if (failure !== undefined) done(failure);
+      else reply(Object.assign(open(), { holdsWriter: true }));
+    };
+    writes.sequencer.hold(request, onBegun, (reason) => this.#onLost(id, reason));
   }
 
-  #run(transaction: OpenTransaction, step: StepOf<'run'>, done: ReplyCallback): void {
+  /** Also ends the earlier attempts at this BEGIN. */
+  #objectionTo({
+    user,
+    attempt,
+    concurrency,
+  }: OpenTransaction['opening']): WriteRefusal | undefined {
+    const order = attempt && this.#attempts.orderOf(user, attempt);
+    if (order === 'late') return superseded;
+    if (order === 'repeat') {
+      const isEarlier = (other: Pick<BeginRequest, 'user' | 'attempt'>): boolean =>
+        other.user === user && other.attempt?.key === attempt?.key;
+      this.#writes.sequencer.cancelHolds(isEarlier, superseded);
+      this.#endAll(({ opening }) => isEarlier(opening), superseded);
+    }
+    return concurrency === 'replayed' && !this.#budget.admits(user) ? tooManyOpen : undefined;
+  }
+
+  #beginRequestOf(
+    step: OpenTransaction['opening'] | RunStep,
+    transaction: BeginRequest['transaction'],
+  ): BeginRequest {
+    const queued = this.#writes.queuedOf(step, { long: true });
+    return { kind: 'begin', transaction, pausesMs: step.userTimeoutMs, ...queued };
+  }
+
+  #run(transaction: OpenTransaction, step: RunStep, done: ReplyCallback): void {
     // A step that ran since `inspect` may have changed the schema for which this was authorized.
     if (step.revision !== undefined && step.revision !== transaction.revision) {
       done(stepInProgress);
       return;
     }
-    if (step.isBulk === true && step.command.length > bulkStepBytesMax) {
+    const { length } = step.command;
+    if (step.isBulk === true && length > bulkStepBytesMax) {
       done(bulkStepTooLarge);
       return;
     }
-    clearTimeout(transaction.expiryTimer);
-    transaction.phase = 'running-step';
-    transaction.idleMs += performance.now() - transaction.idleSinceMs;
-    transaction.revision += 1;
-    transaction.credentials.add(step.credential ?? '');
-    transaction.long ||= step.long;
-    transaction.statements += step.shown?.statements ?? 0;
-    transaction.lastStatement = step.shown?.text ?? '';
-    const request = this.#writes.requestOf({ ...step, long: transaction.long });
-    this.#writes.sequencer.runHeld(request, (reply) => {
-      const isOpen = this.#open === transaction;
-      if (isOpen) this.#awaitNextStep(transaction);
-      if (reply.kind === 'refused') {
-        done(retryCodes.has(reply.code) ? rollbackReply(reply) : reply);
+    transaction.beginStep(step);
+    const { isBulk } = step;
+    // In the queue, a view would keep the whole chunk in memory that it came in.
+    const command = transaction.holdsWriter ? step.command : Buffer.from(step.command);
+    // A replay compares results, and times would differ in each.
+    const render = transaction.holdsWriter ? step.render : step.render & ~renderBits.timings;
+    // The node decodes a step to put in its rowids, which must not block it for long.
+    const rowids = length > bulkStepBytesMax ? undefined : step.rowids;
+    const request: StepRequest = {
+      kind: 'step',
+      transaction: transaction.record,
+      step: { command, render, isBulk, rowids },
+      term: transaction.term,
+      ...this.#writes.queuedOf(step, { ...step, long: transaction.long }),
+    };
+    const onReply = (reply: StepReply): void => {
+      transaction.pending = undefined;
+      if (reply.kind === 'needs-writer' && this.#isOpen(transaction))
+        this.#takeWriter(transaction, step, request, onReply);
+      else done(this.#endStep(transaction, request, reply));
+    };
+    const { sequencer } = this.#writes;
+    if (transaction.holdsWriter) sequencer.runHeld(request, onReply);
+    else if (step.long || !this.#budget.fits(transaction, length))
+      this.#takeWriter(transaction, step, request, onReply);
+    else {
+      this.#budget.count(transaction, length);
+      transaction.pending = request;
+      sequencer.submitStep(request, onReply);
+    }
+  }
+
+  /** Lets a concurrent transaction wait for the writer, which replays it a last time. */
+  #takeWriter(
+    transaction: OpenTransaction,
+    step: RunStep,
+    request: StepRequest,
+    onReply: (reply: StepReply) => void,
+  ): void {
+    const { sequencer } = this.#writes;
+    const { id, record, term } = transaction;
+    const begin = { ...this.#beginRequestOf(step, record), term, waitingStep: request.step };
+    const onBegun = (failure?: WriteRefusal): void => {
+      if (failure !== undefined) {
+        onReply(failure);
         return;
       }
-      transaction.prefix = reply.schemaPrefix ?? transaction.prefix;
-      const { outcome } = reply;
-      invariant(
-        outcome.kind === 'results' || outcome.kind === 'schema-changed',
-        'a step has no idempotency key, so no other outcome is possible',
-      );
-      done(
-        outcome.kind === 'results'
-          ? { kind: 'ran', json: outcome.json, open: isOpen, costs: outcome.costs ?? [] }
-          : outcome,
-      );
-    });
+      transaction.pending = undefined;
+      transaction.holdsWriter = true;
+      this.#budget.release(transaction);
+      this.concurrentCounts.fallbacks += 1;
+      sequencer.runHeld(request, onReply);
+    };
+    transaction.pending = begin;
+    sequencer.hold(begin, onBegun, (reason) => this.#onLost(id, reason));
   }
 
-  /** Starts the timer for the idle limit or the total limit, whichever is reached first. */
+  #endStep(
+    transaction: OpenTransaction,
+    { step }: StepRequest,
+    reply: StepReply,
+  ): TransactionReply {
+    if (reply.kind === 'refused') {
+      // The sequencer has ended a transaction that holds the writer, unless the step never began.
+      // If it has only just taken the writer, that has not got its earlier steps then.
+      const needsReplay = transaction.record.replayed.length > 0;
+      if (!transaction.holdsWriter || needsReplay) this.#end(transaction, reply);
+      this.#awaitNextStep(transaction);
+      return stepRefusalFrom(reply);
+    }
+    if (!transaction.holdsWriter && !this.#isOpen(transaction))
+      return rollbackReply(
+        this.#reasons.get(transaction.user)?.get(transaction.id) ?? noSuchTransaction,
+      );
+    invariant(reply.kind !== 'needs-writer', 'an open transaction takes the writer if it must');
+    if (reply.kind === 'stale') {
+      this.#awaitNextStep(transaction);
+      return { kind: 'schema-changed', schemaIndex: reply.schemaIndex };
+    }
+    if (reply.rolledBack) this.#onLost(transaction.id, rolledBackBySqlite);
+    const open = this.#isOpen(transaction);
+    if (open) transaction.record.add(step, reply);
+    if (open && reply.kind === 'tried') {
+      transaction.replayMs.latest = reply.cpuMs;
+      transaction.replayMs.total += reply.cpuMs;
+      this.#budget.count(transaction);
+    }
+    transaction.prefix = reply.schemaPrefix;
+    this.#awaitNextStep(transaction);
+    return { kind: 'ran', json: reply.json, open, costs: reply.costs };
+  }
+
+  #isOpen(transaction: OpenTransaction): boolean {
+    return this.#open.has(transaction.id);
+  }
+
   #awaitNextStep(transaction: OpenTransaction): void {
-    transaction.phase = 'awaiting-step';
-    transaction.idleSinceMs = performance.now();
-    const { transactionIdleMs: idleMs, transactionTotalMs: totalMs } = this.#writes.settings;
-    const remainingMs = Math.max(0, transaction.openedMs + totalMs - performance.now());
-    const reason = refused(
-      'timeout',
-      remainingMs < idleMs
-        ? `it was open for ${totalMs} ms (db.transactionTotalMs)`
-        : `it was idle for ${idleMs} ms (db.transactionIdleMs)`,
-    );
-    const expire = (): void => this.#writes.sequencer.rollBackHeld(reason);
-    // Each step clears the timer, so a fast client could keep even a timer of 0 ms from firing.
-    if (remainingMs === 0) expire();
-    else transaction.expiryTimer = setTimeout(expire, Math.min(remainingMs, idleMs)).unref();
+    if (this.#isOpen(transaction)) transaction.beginPause((why) => this.#end(transaction, why));
   }
 
-  #commit(step: StepOf<'commit'>, done: ReplyCallback): void {
-    this.#close();
-    this.#writes.sequencer.commitHeld(
-      this.#requestFor(step, step.id, idempotencyFields(step)),
-      (reply) => {
-        const result = commitReplyFrom(reply);
+  #commit(transaction: OpenTransaction, step: StepOf<'commit'>, done: ReplyCallback): void {
+    const { record, holdsWriter, term, userTimeoutMs = 0 } = transaction;
+    const committers = [done];
+    transaction.committers = committers;
+    transaction.credentials.add(step.credential ?? '');
+    transaction.endPause();
+    const reply = (result: TransactionReply): void => {
+      if (result.kind === 'refused' && result.code === 'transaction_conflict')
+        this.#onLost(transaction.id, result);
+      else {
+        this.#close(transaction);
         this.resultCounts[result.kind === 'committed' ? 'committed' : 'lost'] += 1;
-        done(result);
-      },
-    );
+        if (result.kind === 'committed' && !holdsWriter) this.concurrentCounts.committed += 1;
+      }
+      for (const committer of committers) committer(result);
+    };
+    // Its results were all true at its last step, and it has nothing to store.
+    if (!holdsWriter && !record.hasWritten && step.key === '') {
+      reply({ kind: 'committed' });
+      return;
+    }
+    const timeouts: WriteTimeouts = holdsWriter ? { long: true } : { long: false, userTimeoutMs };
+    const request: CommitRequest = {
+      kind: 'commit',
+      transaction: record,
+      idempotency: idempotencyOf(step),
+      term,
+      ...this.#writes.queuedOf(step, timeouts),
+    };
+    const respond = (outcome: WriteReply): void => reply(commitReplyFrom(outcome));
+    if (holdsWriter) this.#writes.sequencer.commitHeld(request, respond);
+    else {
+      transaction.pending = request;
+      this.#writes.sequencer.submit(request, respond);
+    }
   }
 
   /**
@@ -445,19 +479,7 @@ export class LeaderTransactions {
    * applied, no commit of an earlier leader can follow.
    */
   #lookUp(step: StepOf<'commit'>, done: ReplyCallback): void {
-    const request = this.#requestFor(step, step.id, idempotencyFields(step));
-    this.#writes.sequencer.submit(request, (reply) => {
-      // The refusal's `applied: no` is about the lookup, but the client would take it to be about
-      // the transaction. It stays only where it makes the API server ask the next leader.
-      const isUnknown = reply.kind === 'refused' && !leadershipCodes.has(reply.code);
-      done(isUnknown ? { ...reply, applied: 'unknown' } : commitReplyFrom(reply));
-    });
-  }
-
-  /** A request whose command has no statements, and only names the transaction. */
-  #requestFor(step: TransactionStep, id: string, fields: Partial<Command>): WriteRequest {
-    const { user, requestId, deadlineMs } = step;
-    const { startWithinMs, attempt } = step.kind === 'open' ? step : {};
+    const { id, user, requestId, deadlineMs } = step;
     const command = encodeCommand({
       texts: [],
       statements: [],
@@ -467,97 +489,67 @@ export class LeaderTransactions {
       user,
       requestId,
       interactive: { id, timeMs: 0, seed: new Uint8Array(16) },
-      ...fields,
+      idempotency: idempotencyOf(step),
     });
-    return this.#writes.requestOf({
-      user,
-      requestId,
-      command,
-      render: renderBits.wanted,
-      deadlineMs,
-      startWithinMs,
-      attempt,
-      long: true,
+    const lookup = { user, requestId, deadlineMs, command, render: renderBits.wanted, long: true };
+    this.#writes.sequencer.submit(this.#writes.requestOf(lookup), (reply) => {
+      // The refusal's `applied: no` is about the lookup, but the client would take it to be about
+      // the transaction. It stays only where it makes the API server ask the next leader.
+      const isUnknown = reply.kind === 'refused' && !leadershipCodes.has(reply.code);
+      done(isUnknown ? { ...reply, applied: 'unknown' } : commitReplyFrom(reply));
     });
   }
 
-  /** The sequencer calls it for every end but a commit, including rollbacks requested here. */
-  #onLost(user: string, id: string, reason: WriteRefusal): void {
+  #endAll(matches: (transaction: OpenTransaction) => boolean, reason: WriteRefusal): void {
+    for (const transaction of this.#uncommitted.filter(matches)) this.#end(transaction, reason);
+  }
+
+  /** Rolls back a transaction whose commit has not begun. */
+  #end(transaction: OpenTransaction, reason: WriteRefusal): void {
+    const { sequencer } = this.#writes;
+    if (!this.#isOpen(transaction)) return;
+    if (transaction.holdsWriter) {
+      sequencer.rollBackHeld(reason);
+      return;
+    }
+    this.#onLost(transaction.id, reason);
+    if (transaction.pending !== undefined) sequencer.withdraw(transaction.pending, reason);
+  }
+
+  /** Called for every end but a commit. Harmless for a transaction that is not open. */
+  #onLost(id: string, reason: WriteRefusal): void {
+    const transaction = this.#open.get(id);
+    if (transaction === undefined) return;
     const result = resultLabelOf(reason);
-    if (this.#open !== undefined && (result === 'expired' || result === 'killed')) {
-      const { requestId } = this.#open;
-      const fields = { ...this.listed, requestId, reason: reason.message };
+    if (result === 'expired' || result === 'killed') {
+      const { requestId } = transaction.opening;
+      const fields = { ...transaction.listed, requestId, reason: reason.message };
       this.#log.warn(fields, `transaction ${result}`);
     }
-    this.#close(result === 'expired');
-    this.resultCounts[result] += 1;
+    this.#close(transaction, result === 'expired');
+    this.resultCounts[result === 'expired' && !transaction.holdsWriter ? 'abandoned' : result] += 1;
+    const { user } = transaction;
     const reasons = this.#reasons.get(user) ?? new LRUCache({ max: reasonsMax });
     this.#reasons.set(user, reasons.set(id, reason));
   }
 
-  /** Forgets the open transaction, and records for how long it kept the writer idle. */
-  #close(hasExpired = false): void {
-    if (this.#open === undefined) return;
-    const { user, expiryTimer, phase, idleMs, idleSinceMs, lastStatement } = this.#open;
-    clearTimeout(expiryTimer);
-    this.#open = undefined;
-    const lastPauseMs = phase === 'awaiting-step' ? performance.now() - idleSinceMs : 0;
-    const totalMs = idleMs + lastPauseMs;
+  /** Forgets a transaction, and records for how long it kept the writer idle. */
+  #close(transaction: OpenTransaction, hasExpired = false): void {
+    const { id, user, lastStatement } = transaction;
+    transaction.endPause();
+    this.#open.delete(id);
+    this.#tokens.close(id);
+    this.#budget.release(transaction);
+    if (!transaction.holdsWriter) return;
+    const totalMs = transaction.heldIdleMs;
     const cost = { calls: 1, errors: Number(hasExpired), rows: 0, totalMs, longestMs: totalMs };
     const text = hasExpired ? expiredAfter(lastStatement) : idleInTransaction;
     this.statistics.add(user, text, cost, totalMs);
   }
 }
 
-const describeTransaction = (transaction: OpenTransaction): ListedTransaction => ({
-  id: `tx-${createHash('sha256').update(transaction.id).digest('hex').slice(0, 12)}`,
-  user: transaction.user,
-  address: transaction.address,
-  state: transaction.phase === 'awaiting-step' ? 'idle in transaction' : 'in transaction',
-  text: transaction.lastStatement,
-  statements: transaction.statements,
-  ms: Math.round(performance.now() - transaction.openedMs),
-});
-
-const resultLabelOf = (reason: WriteRefusal): keyof LeaderTransactions['resultCounts'] => {
-  if (reason === clientRollback || reason === superseded) return 'rolled_back';
-  if (reason.code === 'timeout') return 'expired';
-  return reason.code === 'statement_too_expensive' || reason.code === 'killed' ? 'killed' : 'lost';
-};
-
-const rollbackReply = ({ code, message }: WriteRefusal): TransactionReply => ({
-  ...refused('transaction_ended', `the transaction was rolled back: ${message}`),
-  expired: code === 'timeout',
-});
-
 /** The digest covers the id, so reusing a key for another transaction is detected. */
-const idempotencyFields = ({ id, key }: StepOf<'commit'>): Partial<Command> => {
-  if (key === '') return {};
-  const digest = createHash('sha256').update(`transaction ${id}`).digest();
-  return { idempotency: { key, digest, render: 0 } };
-};
-
-const commitReplyFrom = (reply: WriteReply): TransactionReply => {
-  if (reply.kind === 'refused') return reply;
-  const { outcome } = reply;
-  switch (outcome.kind) {
-    case 'results':
-    case 'repeated':
-      if (outcome.error !== '') {
-        return refused('transaction_ended', `COMMIT failed, nothing was applied: ${outcome.error}`);
-      }
-      return {
-        kind: 'committed',
-        index: outcome.kind === 'repeated' ? outcome.index : reply.index,
-      };
-    case 'conflict':
-      // The lookup has found no commit with this ID.
-      return noSuchTransaction;
-    case 'key-reused':
-      return refused('key_reused', 'this Idempotency-Key was used for another request');
-    case 'schema-changed':
-      return outcome;
-    default:
-      return unreachable(outcome);
-  }
+const idempotencyOf = ({ id, key }: StepOf<'commit'>): Idempotency | undefined => {
+  if (key === '') return undefined;
+  return { key, digest: createHash('sha256').update(`transaction ${id}`).digest(), render: 0 };
 };

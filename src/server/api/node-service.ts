@@ -10,7 +10,8 @@ import type { BackendRefusal, DoneReply, ReadIndexReply, ReportReply } from '#pr
 import { isProposable } from '#protocol/entry-data.ts';
 import type { Holder } from '#protocol/forward.ts';
 import { notLeader, refused, type WriteReply, withDoubt } from '#protocol/write-request.ts';
-import type { TransactionReply, TransactionStep } from '#replication/transactions/transactions.ts';
+import type { TransactionReply } from '#replication/transactions/replies.ts';
+import type { TransactionStep } from '#replication/transactions/step-schema.ts';
 import { type AuditLog, createChildRecorder } from '#security/audit/audit-log.ts';
 import type { UserEntry } from '#security/auth/auth-file-schema.ts';
 import { collectOverview } from '#server/cluster-overview.ts';

@@ -119,6 +119,7 @@ const ways: readonly Way[] = [
   { name: 'request', perms: writer, run: db('/db/request') },
   { name: 'queue', perms: ['execute'], run: db('/db/execute?queue&wait&timeout=100s') },
   { name: 'transaction', perms: transactor, run: transaction('') },
+  { name: 'concurrent-transaction', perms: transactor, run: transaction('?concurrent') },
   { name: 'read-transaction', perms: ['query'], onlyReads: true, run: transaction('/read-only') },
   { name: 'load', perms: ['load'], run: (post, texts) => post('/db/load', `${texts.join(';')};`) },
   { name: 'libsql-read', perms: ['query'], onlyReads: true, run: pipeline(executeEach) },
@@ -142,6 +143,14 @@ const ways: readonly Way[] = [
     perms: transactor,
     run: pipeline((statements) => [
       inOneBatch([{ sql: 'BEGIN' }, ...statements]),
+      execute('COMMIT'),
+    ]),
+  },
+  {
+    name: 'libsql-concurrent',
+    perms: transactor,
+    run: pipeline((statements) => [
+      inOneBatch([{ sql: 'BEGIN CONCURRENT' }, ...statements]),
       execute('COMMIT'),
     ]),
   },

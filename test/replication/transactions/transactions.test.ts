@@ -3,12 +3,9 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { cryptoRandom } from '#base/io/random.ts';
 import { renderBits } from '#protocol/outcome.ts';
-import {
-  LeaderTransactions,
-  type TransactionAction,
-  type TransactionReply,
-  usersWithReasonsMax,
-} from '#replication/transactions/transactions.ts';
+import type { TransactionReply } from '#replication/transactions/replies.ts';
+import type { TransactionAction } from '#replication/transactions/step-schema.ts';
+import { LeaderTransactions, usersWithReasonsMax } from '#replication/transactions/transactions.ts';
 import { executeJson, requestOf, temporaryDirectory, writerIn } from '#test/db/support.ts';
 import { openLocalWrites } from '#test/http/local-writes.ts';
 
@@ -80,9 +77,9 @@ test('an expired transaction is logged as it was listed, and a rollback is not',
   const first = { command, render: renderBits.wanted, long: false, shown };
   const opened = await send('ada', { kind: 'open', address: '10.0.0.7', first });
   assert.equal(opened.kind, 'opened');
-  const id = transactions.listed?.id;
+  const id = transactions.listed[0]?.id;
   t.mock.timers.tick(opened.idleMs);
-  assert.equal(transactions.listed, undefined);
+  assert.deepEqual(transactions.listed, []);
   const facts = { id, user: 'ada', address: '10.0.0.7', requestId: 'r', ...shown };
   const reason = 'it was idle for 30000 ms (db.transactionIdleMs)';
   assert.equal(logged.length, 1);

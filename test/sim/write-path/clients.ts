@@ -7,10 +7,12 @@ import type { Outcome } from '#protocol/outcome.ts';
 import {
   type Respond,
   refused,
-  type WriteReply,
+  type WriteRefusal,
   type WriteRequest,
 } from '#protocol/write-request.ts';
 import type { Entry } from '#raft/types.ts';
+import { TransactionRecord } from '#replication/transaction-record.ts';
+import type { StepReply } from '#replication/writer-requests.ts';
 import { proposeDeadlineMs } from '#service/limits.ts';
 import { leadersOf } from '#test/sim/disk-faults.ts';
 import { noFaults, timeScale } from '#test/sim/fault-profile.ts';
@@ -37,6 +39,7 @@ const shortDeadlineMs = 400;
 const impatientMs = 20;
 
 const requestOf = (command: Command, { hasSlowFaults }: World): WriteRequest => ({
+  kind: 'write',
   user: command.user,
   requestId: command.id,
   command: encode(command),
@@ -48,12 +51,23 @@ const requestOf = (command: Command, { hasSlowFaults }: World): WriteRequest => 
   startWithinMs: !hasSlowFaults && command.id.endsWith('7') ? impatientMs : undefined,
 });
 
+/** What the calls of a transaction have in common. */
+const callOf = (command: Command, world: World) => {
+  const { command: encoded, render, ...queued } = requestOf(command, world);
+  const stamp = () => ({ timeMs: 0, seed: new Uint8Array(16) });
+  const transaction = new TransactionRecord({ id: command.id, user: command.user }, stamp);
+  return { ...queued, transaction, step: { command: encoded, render } };
+};
+
 /** One request or transaction of a client, at one node. */
 interface Operation {
   readonly command: Command;
   readonly writer: ModelWriter;
   /** The cluster's commit index when the operation began. */
   readonly commitIndex: number;
+  /** The node's term then. */
+  readonly term: number;
+  readonly isConcurrent?: true;
   readonly done: () => void;
 }
 
@@ -62,9 +76,9 @@ export class WritePathClients implements Workload {
   readonly #worldOf: () => World;
   readonly #writers = new Map<Incarnation, ModelWriter>();
   readonly #engines: MixedEngines;
-  readonly #logged = new Map<string, Executed & { readonly index: number }>();
+  readonly #logged = new Map<string, Executed & Pick<Entry, 'index' | 'term'>>();
   readonly #notApplied = new Set<string>();
-  readonly #awaitingResponse = new Map<Respond, ModelWriter>();
+  readonly #awaitingResponse = new Map<unknown, ModelWriter>();
   readonly #lastKeys = new Map<string, string>();
   #requests = 0;
   #stopped = false;
@@ -122,8 +136,10 @@ export class WritePathClients implements Workload {
         if (!world.slow.acceptsWrites(incarnation.node.id)) return;
         const { commitIndex } = world.checks;
         const writer = this.#writerOf(incarnation);
-        const operation = { command: this.#command(user), writer, commitIndex, done };
+        const { term } = incarnation.node.raft.softState;
+        const operation = { command: this.#command(user), writer, commitIndex, term, done };
         if (world.random.chance(0.2)) this.#transact(operation);
+        else if (world.random.chance(0.25)) this.#transactConcurrently(operation);
         else if (world.random.chance(0.15)) this.#read(operation);
         else
           writer.sequencer.submit(
@@ -155,7 +171,7 @@ export class WritePathClients implements Workload {
   }
 
   #read({ writer, commitIndex, done }: Operation): void {
-    const respond = this.#expectOneResponse(writer, (reply) => {
+    const respond: Respond = this.#expectOneResponse(writer, (reply) => {
       if (reply.kind === 'outcome' && writer.appliedIndex < commitIndex) {
         this.#world.fail(`a strong read misses committed entry ${commitIndex}`);
       }
@@ -165,38 +181,100 @@ export class WritePathClients implements Workload {
     writer.sequencer.submitBarrier(respond);
   }
 
-  /** Runs the command's statement a few times with pauses between, then commits or rolls back. */
-  #transact(operation: Operation): void {
-    const { command, writer, done } = operation;
+  /**
+   * Takes the writer, runs the command's statement a few times with pauses between, and then
+   * commits or rolls back.
+   */
+  #transact(operation: Operation, call = callOf(operation.command, this.#world)): void {
+    const { command, writer } = operation;
     const { random, counts } = this.#world;
     const { sequencer } = writer;
-    const request = requestOf(command, this.#world);
     let steps = 1 + random.below(3);
-    const onAborted = (): void => {
-      this.#notApplied.add(command.id);
-      done();
-    };
+    const onAborted = (): void => this.#abort(operation);
     const proceed = (stepResults: string): void => {
       if (this.#notApplied.has(command.id)) return;
       steps -= 1;
-      if (steps >= 0) sequencer.runHeld(request, this.#expectOneResponse(writer, afterStep));
+      if (steps >= 0)
+        sequencer.runHeld({ ...call, kind: 'step' }, this.#expectStep(operation, call, proceed));
       else if (random.chance(0.1)) sequencer.rollBackHeld(refused('timeout', 'rolled back'));
       else {
         counts.transactions += 1;
-        sequencer.commitHeld(request, this.#expectWrite(operation, stepResults));
+        sequencer.commitHeld(
+          { ...call, kind: 'commit' },
+          this.#expectWrite(operation, stepResults),
+        );
         if (random.chance(0.2)) this.#bounceLeadership();
       }
     };
-    const afterStep = (reply: WriteReply): void => {
-      const pauseMs = random.below(random.chance(0.05) ? 100 : 4);
-      if (reply.kind === 'refused') onAborted();
-      else writer.later(pauseMs, () => proceed(textOf(reply.outcome)));
+    const onBegun = this.#expectOneResponse(writer, (refusal?: WriteRefusal) => {
+      if (refusal === undefined) writer.later(random.below(4), () => proceed(''));
+      else onAborted();
+    });
+    sequencer.hold({ ...call, kind: 'begin' }, onBegun, onAborted);
+  }
+
+  /** The same without the writer, although a few go on to take it. */
+  #transactConcurrently(plain: Operation): void {
+    const { random } = this.#world;
+    const { id, user, statements } = plain.command;
+    const own: Statement[] = [random.pick(['increment-unseen', 'read'] as const)];
+    const isOwn = user !== attacker && random.chance(0.6);
+    const command = { id, user, idempotencyKey: id, statements: isOwn ? own : statements };
+    const operation = { ...plain, command, isConcurrent: true } as const;
+    const { sequencer } = operation.writer;
+    const call = { ...callOf(command, this.#world), term: operation.term };
+    let steps = 1 + random.below(3);
+    const proceed = (stepResults: string): void => {
+      steps -= 1;
+      if (steps >= 0)
+        sequencer.submitStep({ ...call, kind: 'step' }, this.#expectStep(operation, call, proceed));
+      else if (random.chance(0.1)) this.#transact(operation, call);
+      else {
+        const isLate = random.chance(0.05);
+        if (isLate) this.#bounceLeadership();
+        operation.writer.later(isLate ? 100 : 0, () => {
+          const respond = this.#expectWrite(operation, stepResults);
+          sequencer.submit({ ...call, kind: 'commit' }, (reply) => {
+            if (reply.kind === 'outcome') this.#world.counts.concurrentCommits += 1;
+            respond(reply);
+          });
+        });
+      }
     };
-    sequencer.hold(request, this.#expectOneResponse(writer, afterStep), onAborted);
+    proceed('');
+  }
+
+  #abort({ command, done }: Operation): void {
+    this.#notApplied.add(command.id);
+    done();
+  }
+
+  /** Calls `proceed` with the results of all steps so far, after a pause. */
+  #expectStep(
+    operation: Operation,
+    { transaction, step }: ReturnType<typeof callOf>,
+    proceed: (stepResults: string) => void,
+  ): (reply: StepReply) => void {
+    const { writer, command } = operation;
+    const world: World = this.#world;
+    return this.#expectOneResponse(writer, (reply) => {
+      if (!('json' in reply)) {
+        if ('code' in reply && reply.code === 'transaction_conflict') world.counts.conflicts += 1;
+        this.#abort(operation);
+        return;
+      }
+      const [seen = ''] = reply.schemaPrefix;
+      if (seen !== '' && !this.#logged.has(seen))
+        world.fail(`${command.id} sees ${seen}, which is not committed`);
+      transaction.add(step, reply);
+      const pauseMs = world.random.below(world.random.chance(0.05) ? 100 : 4);
+      writer.later(pauseMs, () => proceed(Buffer.from(reply.json).toString()));
+    });
   }
 
   /** @param stepResults the results that the steps of a transaction have returned */
-  #expectWrite({ command, writer, commitIndex, done }: Operation, stepResults?: string): Respond {
+  #expectWrite(operation: Operation, stepResults?: string): Respond {
+    const { command, writer, commitIndex, term, done } = operation;
     const world: World = this.#world;
     const { id } = command;
     world.counts.writes += 1;
@@ -216,16 +294,21 @@ export class WritePathClients implements Workload {
       if (entry.result !== result || result !== (stepResults ?? result)) {
         world.fail(`the result of ${id} is not that of its entry`);
       }
+      // The leader in between may have told its client that the transaction was not committed.
+      if (entry.term !== term && operation.isConcurrent) world.fail(`${id} outlives its term`);
       if (entry.index <= commitIndex) world.fail(`${id} precedes an earlier write`);
       if (writer.appliedIndex < entry.index) world.fail(`${id} has a result but is not readable`);
       if (command.user !== attacker) this.completed += 1;
     });
   }
 
-  #expectOneResponse(writer: ModelWriter, handle: Respond): Respond {
-    const respond: Respond = (reply) => {
+  #expectOneResponse<Reply extends unknown[]>(
+    writer: ModelWriter,
+    handle: (...reply: Reply) => void,
+  ): (...reply: Reply) => void {
+    const respond = (...reply: Reply): void => {
       if (!this.#awaitingResponse.delete(respond)) this.#world.fail('a request gets two responses');
-      handle(reply);
+      handle(...reply);
     };
     this.#awaitingResponse.set(respond, writer);
     return respond;
@@ -269,7 +352,7 @@ export class WritePathClients implements Workload {
     const { id } = executed.command;
     const { index } = entry;
     if ((this.#logged.get(id)?.index ?? index) !== index) this.#world.fail(`${id} is logged twice`);
-    this.#logged.set(id, { ...executed, index });
+    this.#logged.set(id, { ...executed, index, term: entry.term });
   }
 
   #writerOf(incarnation: Incarnation): ModelWriter {

@@ -5,6 +5,9 @@ export type Engine = 'older' | 'newer';
 
 export type Statement =
   | 'increment'
+  /** Does not show the counter, so it commutes with others. */
+  | 'increment-unseen'
+  | 'read'
   /** Fails on the older engine. */
   | 'increment-if-newer'
   /** Fails like a constraint if the counter is odd. */
@@ -71,8 +74,8 @@ export const execute = (
     }
     if (kind === 'increment-if-even' && odd) result += '!';
     else if (kind === 'increment-if-newer' && engine === 'older') result += '!';
-    else counter += 1;
-    result += `${counter};`;
+    else if (kind !== 'read') counter += 1;
+    result += kind === 'increment-unseen' ? ';' : `${counter};`;
   }
   const results = { ...state.results, [user]: { key, result } };
   return { state: { counter, lastId: id, results }, result };

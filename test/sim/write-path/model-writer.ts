@@ -2,19 +2,24 @@
 // transaction and a marker, handles calls in order with random delays, and can die at any point.
 
 import type { WriterUsage } from '#db/workers/writer/watchdog.ts';
-import type { BlockedEntry } from '#db/writer/writer.ts';
+import type { BlockedEntry, ReplayedStep } from '#db/writer/writer.ts';
 import type { Outcome } from '#protocol/outcome.ts';
-import type { WriteRequest } from '#protocol/write-request.ts';
+import { refused } from '#protocol/write-request.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import { ClusterClock } from '#replication/cluster-clock.ts';
-import {
-  type SequencedBatch,
-  type SequencedResult,
-  type SequencedWriter,
-  Sequencer,
-  type StepDone,
-} from '#replication/sequencer.ts';
+import { Sequencer } from '#replication/sequencer.ts';
 import type { WriterSample } from '#replication/writer-activity.ts';
+import type {
+  BatchDone,
+  BatchedRequest,
+  BeginRequest,
+  CommitRequest,
+  SequencedBatch,
+  SequencedResult,
+  SequencedWriter,
+  StepReply,
+  StepRequest,
+} from '#replication/writer-requests.ts';
 import { type Incarnation, runOnNode, type SimNode } from '#test/sim/sim-node.ts';
 import type { World } from '#test/sim/world.ts';
 import {
@@ -27,19 +32,19 @@ import {
   execute,
   executedIn,
   type State,
-  type Statement,
 } from './model-database.ts';
 import { type StoredValues, storesEngineValue } from './stored-values.ts';
 
 const residentBytesMax = 1000;
 const blockMsMax = 30;
 const tickMs = 10;
+const conflict = refused('transaction_conflict', 'a result has changed');
 
 interface Transaction {
   state: State;
   readonly entries: { readonly index: number; readonly data: Uint8Array }[];
   /** The statements of a held transaction so far. */
-  readonly held: Statement[];
+  held: Command | undefined;
 }
 
 /** Everything that is lost when the process dies. */
@@ -190,7 +195,7 @@ export class ModelWriter implements SequencedWriter {
     this.#applyFromLog();
   }
 
-  execute(batch: SequencedBatch, done: (executions: readonly SequencedResult[]) => void): void {
+  execute(batch: SequencedBatch, done: BatchDone): void {
     if (this.#isTransferPlanned) this.#fail('begins a batch during a transfer');
     this.#noteStart('earlyBatches');
     this.#call((process) => {
@@ -199,45 +204,43 @@ export class ModelWriter implements SequencedWriter {
       const executions: SequencedResult[] = [];
       for (const [at, request] of batch.requests.entries()) {
         this.#marker = batch.firstTicket + at;
-        const execution = this.#executeOne(transaction, batch, decodeCommand(request.command));
+        const execution = this.#executeRequest(transaction, batch, request);
         if (execution === undefined) return;
         executions.push(execution);
         if (this.#world.random.chance(0.15)) break;
       }
+      if (transaction.entries.length === 0) process.transaction = undefined;
       this.#reply(() => done(executions));
     });
   }
 
-  begin(_request: WriteRequest, done: StepDone): void {
+  begin(_request: BeginRequest, done: () => void): void {
     if (this.#isTransferPlanned) this.#fail('begins a transaction during a transfer');
     this.#noteStart('earlyTransactions');
     this.#call((process) => {
       this.#begin(process);
-      this.#reply(() => done({ kind: 'outcome', index: 0, outcome: outcomeOf('') }));
+      this.#reply(done);
     });
   }
 
-  run(request: WriteRequest, done: StepDone): void {
+  run({ transaction: record, step }: StepRequest, done: (reply: StepReply) => void): void {
+    const replayed = record.takeReplayed();
     this.#call(() => {
-      const { held, state } = this.#transaction();
-      const command = decodeCommand(request.command);
-      held.push(...command.statements);
-      const result = this.#executeOrHang(state, { ...command, statements: held })?.result;
-      if (result === undefined) return;
-      this.#reply(() => done({ kind: 'outcome', index: 0, outcome: outcomeOf(result) }));
+      const transaction = this.#transaction();
+      transaction.held = joined([transaction.held, ...commandsOf([...replayed, step])]);
+      const reply = this.#step(transaction.state, transaction.held, replayed, 'ran');
+      if (reply !== undefined) this.#reply(() => done(reply));
     });
   }
 
-  finish(batch: SequencedBatch, done: (executions: readonly SequencedResult[]) => void): void {
+  finish(batch: SequencedBatch<CommitRequest>, done: BatchDone): void {
     // Checking deferred keys can take long enough for two elections.
     if (this.#world.random.chance(0.25)) this.#extraDelayMs = 90;
     this.#call(() => {
       const transaction = this.#transaction();
-      const executions = batch.requests.flatMap(({ command }) => {
-        const fullCommand = { ...decodeCommand(command), statements: transaction.held };
-        return this.#executeOne(transaction, batch, fullCommand) ?? [];
-      });
-      this.#reply(() => done(executions));
+      const command = transaction.held ?? this.#fail('commits a transaction without a step');
+      const execution = this.#executeOne(transaction, batch, command);
+      this.#reply(() => done(execution === undefined ? [] : [execution]));
     });
   }
 
@@ -298,6 +301,40 @@ export class ModelWriter implements SequencedWriter {
       cpuMs: hanging === undefined ? 0 : this.#world.queue.now - hanging.sinceMs,
       residentBytes: allocates ? residentBytesMax + 1 : 0,
     };
+  }
+
+  /** Undefined if it hangs. Unlike the real writer, it does not insist that steps come first. */
+  #executeRequest(
+    transaction: Transaction,
+    batch: SequencedBatch,
+    request: BatchedRequest,
+  ): SequencedResult | undefined {
+    if (request.kind === 'write')
+      return this.#executeOne(transaction, batch, decodeCommand(request.command));
+    const { replayed } = request.transaction;
+    const command = joined(
+      commandsOf(request.kind === 'step' ? [...replayed, request.step] : replayed),
+    );
+    const reply = this.#step(transaction.state, command, replayed, 'tried');
+    if (reply === undefined) return undefined;
+    if (request.kind === 'step') return { kind: 'step', reply, wallMs: 1 };
+    if (reply.kind === 'refused') return { kind: 'unlogged', reply, wallMs: 1 };
+    return this.#executeOne(transaction, batch, command);
+  }
+
+  /** The result is that of all steps so far. `schemaPrefix` names the last entry that they saw. */
+  #step(
+    state: State,
+    command: Command,
+    replayed: readonly ReplayedStep[],
+    kind: 'ran' | 'tried',
+  ): StepReply | undefined {
+    const result = this.#executeOrHang(state, command)?.result;
+    if (result === undefined) return undefined;
+    if (!result.startsWith(replayed.at(-1)?.digest ?? '')) return conflict;
+    const flags = { failed: false, rolledBack: false, onlyReads: false };
+    const ran = { ...flags, json: Buffer.from(result), schemaPrefix: [state.lastId], costs: [] };
+    return kind === 'ran' ? { ...ran, kind } : { ...ran, kind, digest: result, cpuMs: 0 };
   }
 
   #executeOne(
@@ -390,7 +427,7 @@ export class ModelWriter implements SequencedWriter {
 
   #begin(process: WriterProcess): Transaction {
     if (process.transaction !== undefined) this.#fail('begins a second transaction');
-    process.transaction = { state: this.#state, entries: [], held: [] };
+    process.transaction = { state: this.#state, entries: [], held: undefined };
     return process.transaction;
   }
 
@@ -462,6 +499,15 @@ export class ModelWriter implements SequencedWriter {
     return this.#world.fail(`the writer of ${this.#node.id} ${problem}`);
   }
 }
+
+const commandsOf = (steps: readonly { readonly command: Uint8Array }[]): readonly Command[] =>
+  steps.map(({ command }) => decodeCommand(command));
+
+/** The steps of a transaction as one command. */
+const joined = (steps: readonly (Command | undefined)[]): Command => {
+  const commands = steps.filter((step) => step !== undefined);
+  return { ...(commands[0] as Command), statements: commands.flatMap((one) => one.statements) };
+};
 
 const outcomeOf = (text: string): Outcome => ({
   kind: 'results',

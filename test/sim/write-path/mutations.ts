@@ -29,9 +29,9 @@ const sequencerMutations: Mutations = {
     50,
   ],
   'returning an SQL error without logging it': [
-    'else finished.push(',
+    "else if (result.kind === 'entry') finished.push(",
     `else if (Buffer.from(result.outcome.json).includes('!')) {
-      write.respond({ kind: 'outcome', index: 0, outcome: result.outcome });
+      replies.push(() => write.respond({ kind: 'outcome', index: 0, outcome: result.outcome }));
     } else finished.push(`,
   ],
   'responding before COMMIT': [
@@ -44,7 +44,15 @@ const sequencerMutations: Mutations = {
     'this.#pausedMs >= this.#options.blockMsMax',
     'false',
   ],
-  'blaming the wrong request': ['ticket - state.firstTicket', '0'],
+  'running a step on uncommitted entries': ['[...steps, ...entries]', 'batch'],
+  'committing a concurrent transaction in a later term': [
+    'term !== undefined && !this.#isLeaderIn(term)',
+    'false',
+  ],
+};
+
+const batchMutations: Mutations = {
+  'blaming the wrong request': ['ticket - this.firstTicket', '0'],
 };
 
 const rankingMutations: Mutations = {
@@ -88,6 +96,7 @@ const mutationsIn = (module: string, table: Mutations, hasSlowFaults: boolean) =
 
 export const mutations = [
   ...mutationsIn('#replication/sequencer.ts', sequencerMutations, false),
+  ...mutationsIn('#replication/running-batch.ts', batchMutations, false),
   ...mutationsIn('#cluster/leadership/ranking.ts', rankingMutations, true),
   ...mutationsIn('#replication/writer-activity.ts', writerActivityMutations, true),
 ];

@@ -6,7 +6,11 @@ import { deserialize, serialize } from 'node:v8';
 import { messageTooLarge } from '#base/ipc/message-codec.ts';
 import { countValues } from '#base/json/count-values.ts';
 import { messageValuesMax, resultFrameBytesMax } from '#base/limits.ts';
-import type { AuthorizeReply, AuthorizeRequest } from '#protocol/authorization.ts';
+import type {
+  AuthorizationResult,
+  AuthorizeReply,
+  AuthorizeRequest,
+} from '#protocol/authorization.ts';
 
 /**
  * Uses V8's format, which copies a long text without scanning it. That format is not meant for
@@ -58,5 +62,10 @@ export const hasFewValues = (json: string): boolean =>
  * to one result, so a small reply could otherwise expand to a huge command.
  */
 export const replacesLittle = (results: AuthorizeReply['authorizations']): boolean =>
-  results.reduce((sum, one) => sum + ('instead' in one ? (one.instead?.length ?? 0) : 0), 0) <=
-  resultFrameBytesMax;
+  results.reduce((sum, one) => sum + replacementLengthOf(one), 0) <= resultFrameBytesMax;
+
+const replacementLengthOf = (result: AuthorizationResult): number => {
+  if (result.kind === 'refused') return 0;
+  const rewritten = result.kind === 'allowed' ? result.rowidInsert?.text : undefined;
+  return Math.max(result.instead?.length ?? 0, rewritten?.length ?? 0);
+};

@@ -17,7 +17,18 @@ import {
 import { count, hexDigits } from '#base/json/shapes.ts';
 import { samplesSchema } from '#base/telemetry/sample-schema.ts';
 import { snapshotGeneration } from '#db/storage/generations.ts';
-import { batch, reap, refused, remnants, stale, state, step } from '#db/writer/result-schemas.ts';
+import {
+  batch,
+  needsWriter,
+  reap,
+  refused,
+  remnants,
+  stale,
+  state,
+  step,
+  tried,
+} from '#db/writer/result-schemas.ts';
+import type { BatchRequest, StepResult, TransactionStep, TriedStep } from '#db/writer/writer.ts';
 import { commandKindOf, executedFirst } from '#protocol/command-kind.ts';
 import { outcomeSchema } from '#protocol/outcome-schema.ts';
 import type { ReportedResult } from './reported-result.ts';
@@ -52,7 +63,7 @@ const executed = {
   findings,
   outcome: Type.Optional(outcomeSchema),
 };
-const wallMs = count();
+const wallMs = amount;
 
 const openWriter = fields({
   ...state.properties,
@@ -66,6 +77,18 @@ const fitsCommand = (result: ReportedResult, isExecutedFirst: boolean): boolean 
   ((result.findings.execution !== undefined) === isExecutedFirst &&
     (result.outcome !== undefined) === isExecutedFirst);
 
+const fitsStep = (result: StepResult | TriedStep, { isBulk, rowids }: TransactionStep): boolean =>
+  !('json' in result) ||
+  ((isBulk === true || result.logged === undefined) &&
+    (result.firstRowids?.length ?? 0) === (rowids?.length ?? 0));
+
+const fitsRequest = (result: ReportedResult | TriedStep, request?: BatchRequest): boolean => {
+  if (request === undefined) return false;
+  if ('step' in request) return result.kind !== 'executed' && fitsStep(result, request.step);
+  if (result.kind === 'tried' || result.kind === 'needs-writer') return false;
+  return fitsCommand(result, 'commit' in request || executedFirst[commandKindOf(request.command)]);
+};
+
 const hasChains = ({ outcomeChain, marks }: ReturnType<WriterService['commit']>): boolean =>
   outcomeChain.length === chainBytes && marks.every(({ chain }) => chain.length === chainBytes);
 
@@ -77,6 +100,8 @@ export const writerChecks: ChildChecks<WriterService, WriterEvents> = {
       Type.Array(
         kinds([
           fields({ ...executed, wallMs }),
+          fields({ ...tried.properties, wallMs }),
+          fields({ ...needsWriter.properties, wallMs }),
           fields({ ...stale.properties, wallMs }),
           fields({ ...refused.properties, wallMs }),
         ]),
@@ -112,13 +137,8 @@ export const writerChecks: ChildChecks<WriterService, WriterEvents> = {
     apply: hasChains,
     commit: hasChains,
     execute: (results, { requests }) =>
-      results.every((result, offset) => {
-        const request = requests[offset];
-        if (request === undefined) return false;
-        return fitsCommand(result, executedFirst[commandKindOf(request.command)]);
-      }),
-    stepHeld: (result, { isBulk }) =>
-      isBulk === true || result.kind !== 'ran' || result.logged === undefined,
+      results.every((result, offset) => fitsRequest(result, requests[offset])),
+    stepHeld: fitsStep,
     finishHeld: (result) => fitsCommand(result, true),
   },
   calls: {

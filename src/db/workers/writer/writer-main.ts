@@ -21,11 +21,13 @@ import { checkpointRetryMs } from '#db/storage/write-ahead-log.ts';
 import { joinBatches, openWriter, type WriterOptions } from '#db/writer/open-writer.ts';
 import type {
   AppliedBatch,
+  BatchRequest,
   CommittedEntry,
   HeldBegin,
   HeldFinish,
   HeldStep,
   RefusedRequest,
+  TriedStep,
   WriteBatch,
   Writer,
   WriterState,
@@ -108,7 +110,9 @@ const service = {
     const batch = applySome(entries);
     return isComplete(batch, entries) ? batch : pauseFor(applyRest(batch, entries));
   },
-  execute: (batch: WriteBatch): readonly (ReportedResult & { readonly wallMs: number })[] =>
+  execute: (
+    batch: WriteBatch<BatchRequest>,
+  ): readonly ((ReportedResult | TriedStep) & { readonly wallMs: number })[] =>
     metrics
       .execute(() => database().execute(batch))
       .map((result) => (result.kind === 'executed' ? withoutProposal(result) : result)),

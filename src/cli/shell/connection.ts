@@ -19,6 +19,9 @@ export type TransactionState = 'none' | 'open' | 'lost';
  */
 export type ReportedLimits = Omit<TransactionStatus, 'state'>;
 
+/** A number is a real. Integers are sent as text, which their column converts. */
+export type BoundValue = string | number | Uint8Array | null;
+
 export interface RunOptions {
   readonly level: ShellLevel;
   /** Stops waiting for the result. The server then ends a read, but not a write. */
@@ -42,7 +45,7 @@ export interface ShellConnection {
    *
    * @throws CodedError if the request fails as a whole
    */
-  writeAtomically(statement: string, values: readonly (string | null)[]): Promise<ShellResult>;
+  writeAtomically(statement: string, values: readonly BoundValue[]): Promise<ShellResult>;
 }
 
 /** The error for input other than ROLLBACK while the transaction is `lost`. */

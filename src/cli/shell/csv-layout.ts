@@ -4,6 +4,8 @@ import type { Format } from './format.ts';
 
 export interface CsvLayout {
   readonly separator: string;
+  /** A space follows each separator, and is no part of the field. */
+  readonly isSpaced: boolean;
   readonly lineEnds: readonly string[];
   /**
    * What a quote at the start of a field does. Spreadsheets quote the fields between tabs, but
@@ -29,17 +31,17 @@ const separatorNames: Readonly<Record<string, string>> = {
   '|': 'bars',
 };
 
-const quotedField = /(?<=^|[,;\t|\r\n])"[^"]*(?:""[^"]*)*"/g;
+const quotedField = /(?<=^|[,;|] ?|[\t\r\n])"[^"]*(?:""[^"]*)*"/g;
 
 /** How many lines show whether the first one is a title. */
 const sampleLineCount = 20;
 
-const ambiguity = (separators: readonly string[]): CodedError => {
+const ambiguity = (separators: readonly string[], cause = ''): CodedError => {
   const names = separators.map((separator) => separatorNames[separator]).join(' or ');
   const commands = separators.map((separator) => `.separator ${JSON.stringify(separator)}`);
   return new CodedError(
     'bad_request',
-    `its fields could be separated by ${names}; choose with ${commands.join(' or ')}, and leave out a title with --skip`,
+    `${cause}its fields could be separated by ${names}; choose with ${commands.join(' or ')}, and leave out a title with --skip`,
   );
 };
 
@@ -49,12 +51,16 @@ const findSeparator = (lines: readonly string[], choices: LayoutChoices): string
   // Excel's hint is then a title, like any other line above the headings.
   const hinted = /^sep=([,;\t|])$/i.exec(lines[0] ?? '')?.[1];
   if (hinted !== undefined) return hinted;
-  if (/\.tsv$/i.test(path)) return '\t';
   const possible = Object.keys(separatorNames).filter((it) => it !== '|' || !/\.csv$/i.test(path));
   const splittersOf = (line: string): string[] => possible.filter((it) => line.includes(it));
   const filled = (some: readonly string[]): string[][] =>
     some.filter((line) => line.trim() !== '').map(splittersOf);
   const [first = [], ...following] = filled(lines.slice(skip)).slice(0, sampleLineCount);
+  if (/\.tsv$/i.test(path)) {
+    const isMisnamed = first.length > 0 && !lines.some((line) => line.includes('\t'));
+    if (isMisnamed) throw ambiguity([...first, '\t'], 'it is named .tsv but has no tabs, so ');
+    return '\t';
+  }
   let found = first;
   // The headings are among the skipped lines, and have no decimal commas.
   for (const earlier of isTableNew ? [] : filled(lines.slice(0, skip ?? 0)).reverse()) {
@@ -72,6 +78,14 @@ const findSeparator = (lines: readonly string[], choices: LayoutChoices): string
   return separator;
 };
 
+/** @param outline the file's start, without the text of quoted fields */
+const hasSpacesAfter = (separator: string, outline: string): boolean => {
+  if (!/^[,;|]$/.test(separator)) return false;
+  const starts = outline.split(separator).slice(1);
+  const filled = starts.filter((text) => /^ *[^ \r\n]/.test(text));
+  return filled.length > 0 && filled.every((text) => text.startsWith(' '));
+};
+
 /** @throws CodedError `bad_request` if the file has several possible separators */
 export const layoutOf = (start: string, choices: LayoutChoices): CsvLayout => {
   const { separator: chosen, rowSeparator = '\n', isTabsMode } = choices;
@@ -84,6 +98,7 @@ export const layoutOf = (start: string, choices: LayoutChoices): CsvLayout => {
   const usualQuotes = separator === '\t' && !chosen ? 'unknown' : 'enclose';
   return {
     separator,
+    isSpaced: hasSpacesAfter(separator, outline),
     lineEnds: rowSeparator.endsWith('\n') ? lineEnds : [rowSeparator],
     quotes: isLiteral ? 'literal' : usualQuotes,
   };

@@ -11,8 +11,12 @@ export interface CsvRecord {
   readonly index: number;
   /** Where it begins, from 1. */
   readonly line: number;
+  /** A quoted field can contain line breaks. */
+  readonly lastLine: number;
   readonly fields: readonly string[];
-  /** It has only separators. A field in quotes, even an empty one, is a value. */
+  /** Whether each field stands in quotes. Undefined if the layout has no quotes. */
+  readonly quoted: readonly boolean[] | undefined;
+  /** It has only separators, or nothing. A field in quotes, even an empty one, is a value. */
   readonly isEmpty: boolean;
 }
 
@@ -40,16 +44,29 @@ const unknownQuoteReason =
 export const badLine = (line: number, reason: string): CodedError =>
   new CodedError('bad_request', `line ${line}: ${reason}`);
 
-export const notText: DecodingFault = (line, reason) => badLine(line, `it ${reason}`);
+/** A line with nothing but spaces. */
+export const isBlank = ({ fields, quoted }: CsvRecord): boolean =>
+  fields.length === 1 && !quoted?.[0] && fields[0]?.trim() === '';
 
-/** How many lines of the file a record takes. A quoted field can contain line breaks. */
-export const lineCountOf = (fields: readonly string[]): number =>
-  fields.reduce((sum, it) => (it.includes('\n') ? sum + it.split('\n').length - 1 : sum), 1);
+export const notText: DecodingFault = (line, reason) => badLine(line, `it ${reason}`);
 
 type RawRecord = { readonly record: readonly string[]; readonly raw: string };
 
+const noneQuoted: readonly boolean[] = [];
+
+const quotedFieldsOf = ({ record, raw }: RawRecord): readonly boolean[] => {
+  if (!raw.includes('"')) return noneQuoted;
+  let at = 0;
+  return record.map((field) => {
+    const isQuoted = raw[at] === '"';
+    // The parser's raw text has only the first character of a separator.
+    at += (isQuoted ? quoteName(field) : field).length + 1;
+    return isQuoted;
+  });
+};
+
 const quoteFaultOf = ({ record, raw }: RawRecord, { quotes }: CsvLayout): string | undefined => {
-  if (quotes === 'literal') return undefined;
+  if (quotes === 'literal' || !raw.includes('"')) return undefined;
   if (quotes === 'unknown')
     return record.some((field) => mayBeQuoted.test(field)) ? unknownQuoteReason : undefined;
   // `relax_quotes` allows a quote in an unquoted field, as in `2" long`. It also accepts `"a"b`,
@@ -74,12 +91,14 @@ class RecordParser {
   readonly #ended: Promise<void>;
   #line = 1;
   #index = 0;
-  #hasSeveralColumns = false;
+  readonly #lineBreak: RegExp;
 
   constructor(layout: CsvLayout) {
+    const { separator, isSpaced, lineEnds } = layout;
+    this.#lineBreak = lineEnds.includes('\r') ? /\r\n?|\n/g : /\n/g;
     this.#parser = parse({
-      delimiter: layout.separator,
-      record_delimiter: [...layout.lineEnds],
+      delimiter: isSpaced ? [`${separator} `, separator] : separator,
+      record_delimiter: [...lineEnds],
       quote: layout.quotes === 'enclose',
       relax_column_count: true,
       relax_quotes: true,
@@ -112,13 +131,14 @@ class RecordParser {
   #add(parsed: RawRecord, layout: CsvLayout): null {
     const quoteFault = quoteFaultOf(parsed, layout);
     if (quoteFault !== undefined) throw badLine(this.#line, quoteFault);
-    const { record: fields, raw } = parsed;
-    this.#hasSeveralColumns ||= fields.length > 1;
-    // With a single column, spaces are its value.
-    const isBlank = this.#hasSeveralColumns && fields.length === 1 && raw.trim() === '';
-    const isEmpty = isBlank || (fields.every((field) => field === '') && !raw.includes('"'));
-    this.records.push({ index: this.#index++, line: this.#line, fields, isEmpty });
-    this.#line += lineCountOf(fields);
+    const { record: fields } = parsed;
+    const quoted = layout.quotes === 'enclose' ? quotedFieldsOf(parsed) : undefined;
+    const isEmpty = fields.every((field, at) => field === '' && !quoted?.[at]);
+    const line = this.#line;
+    let lastLine = line;
+    for (const field of fields) lastLine += field.match(this.#lineBreak)?.length ?? 0;
+    this.records.push({ index: this.#index++, line, lastLine, fields, quoted, isEmpty });
+    this.#line = lastLine + 1;
     return null;
   }
 }

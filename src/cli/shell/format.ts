@@ -19,8 +19,8 @@ export type Mode = (typeof modes)[number];
 /** The settings that dot commands change. Those that are absent have sqlite3's default. */
 export interface Format {
   /**
-   * `sqlite3` gives the bytes of that program. `stockade` keeps all digits of a real, shows a BLOB
-   * in hexadecimal, prints a result that has no rows, and has the JSON values of the HTTP API.
+   * `sqlite3` gives the bytes of that program. `stockade` shows a BLOB in hexadecimal,
+   * prints a result that has no rows, and has the JSON values of the HTTP API.
    */
   readonly style: 'sqlite3' | 'stockade';
   mode: Mode;
@@ -33,6 +33,12 @@ export interface Format {
   /** The table of the mode `insert`. */
   table?: string;
 }
+
+const modesForPeople: ReadonlySet<Mode> = new Set(['column', 'box', 'table', 'markdown', 'line']);
+
+/** People see the word NULL. In an export it would turn into text. */
+export const nullTextOf = ({ nullValue, style, mode }: Format): string =>
+  nullValue ?? (style === 'stockade' && modesForPeople.has(mode) ? 'NULL' : '');
 
 /** Changes the mode, and the settings that sqlite3 changes with it. */
 export const setMode = (format: Format, mode: Mode): void => {

@@ -18,9 +18,20 @@ export interface Headings {
   readonly columns: readonly ImportColumn[];
 }
 
-export const namesOf = ({ fields }: CsvRecord): string[] => fields.map((field) => field.trim());
+/** The number of fields up to the last one that has a value. */
+const usedWidthOf = ({ fields }: CsvRecord): number =>
+  fields.findLastIndex((field) => field.trim() !== '') + 1;
 
-const filledCountOf = (record: CsvRecord): number => namesOf(record).filter(Boolean).length;
+/** The number of fields that these records use. Any others come from separators at the end. */
+export const usedWidthOfAll = (records: readonly CsvRecord[]): number =>
+  Math.max(1, ...records.map(usedWidthOf));
+
+/** The fields as headings. One at the end that has neither a name nor values is no heading. */
+export const namesOf = (record: CsvRecord, { first, following }: FileStart): string[] =>
+  record.fields.slice(0, usedWidthOfAll([record, first, ...following])).map((name) => name.trim());
+
+const filledCountOf = ({ fields }: CsvRecord): number =>
+  fields.filter((field) => field.trim() !== '').length;
 
 const titleError = (title: CsvRecord, next: CsvRecord): Error =>
   badLine(
@@ -29,20 +40,21 @@ const titleError = (title: CsvRecord, next: CsvRecord): Error =>
   );
 
 /** @throws CodedError if the first record cannot be the headings of a new table */
-export const checkNewHeadings = ({ first, following, skip }: FileStart): void => {
+export const checkNewHeadings = (start: FileStart): void => {
+  const { first, following, skip } = start;
   // pandas and R leave the first heading empty.
   const filledCount = filledCountOf(first) + (first.fields[0] === '' ? 1 : 0);
   const isWider = (record: CsvRecord): boolean =>
-    record.fields.length > first.fields.length || filledCountOf(record) >= 2 * filledCount;
+    usedWidthOf(record) > first.fields.length || filledCountOf(record) >= 2 * filledCount;
   const wider = following.filter(isWider);
   const [next] = wider;
   if (skip !== 0 && next !== undefined && 2 * wider.length > following.length)
     throw titleError(first, next);
   const [second] = following;
-  const hasGap = filledCount < first.fields.length;
-  const isWords = second?.fields.every((field) => /^\W*\p{L}/u.test(field)) === true;
-  if (skip !== 0 && hasGap && isWords && filledCountOf(second) > filledCount)
-    throw titleError(first, second);
+  const hasGap = filledCount < namesOf(first, start).length;
+  if (skip === 0 || !hasGap || second === undefined) return;
+  const isWords = namesOf(second, start).every((name) => /^\W*\p{L}/u.test(name));
+  if (isWords && filledCountOf(second) > filledCount) throw titleError(first, second);
 };
 
 /** The same for `Last Name` and `last_name`. */
@@ -54,34 +66,46 @@ const lettersOf = (name: string): string =>
 
 /** The column that each field names, if any. */
 const namedColumnsOf = (
-  record: CsvRecord,
+  names: readonly string[],
   columns: readonly ImportColumn[],
 ): (ImportColumn | undefined)[] => {
   const byName = new Map(columns.map((column) => [foldCase(column.name.trim()), column]));
   const byLetters = Map.groupBy(columns, (column) => lettersOf(column.name));
-  return namesOf(record).map((name) => {
+  return names.map((name) => {
     const similar = byLetters.get(lettersOf(name));
     return byName.get(foldCase(name)) ?? (similar?.length === 1 ? similar[0] : undefined);
   });
 };
 
 /** Whether no name stands twice, and none is empty. */
-export const hasDistinctNames = (record: CsvRecord): boolean =>
-  new Set(namesOf(record).filter(Boolean).map(foldCase)).size === record.fields.length;
+export const areDistinct = (names: readonly string[]): boolean =>
+  new Set(names.filter(Boolean).map(foldCase)).size === names.length;
 
-const headingsFrom = (record: CsvRecord, all: readonly ImportColumn[]): Headings | undefined => {
-  const columns = namedColumnsOf(record, all).filter((column) => column !== undefined);
-  const isComplete = new Set(columns).size === record.fields.length;
-  return isComplete ? { record, columns } : undefined;
-};
+/** A record, read as headings. */
+interface Candidate {
+  readonly record: CsvRecord;
+  readonly names: readonly string[];
+  readonly named: readonly (ImportColumn | undefined)[];
+  /** The different columns that it names. */
+  readonly columns: readonly ImportColumn[];
+}
+
+const isComplete = ({ names, columns }: Candidate): boolean => columns.length === names.length;
+
+const namesHalf = ({ named }: Candidate): boolean =>
+  2 * named.filter((column) => column !== undefined).length >= named.length;
 
 /** Refuses headings that name only some columns, if going by position would be a mistake. */
-const checkMisfit = (record: CsvRecord, all: readonly ImportColumn[], isSkipped: boolean): void => {
-  const named = namedColumnsOf(record, all);
-  const namedCount = named.filter((column) => column !== undefined).length;
-  const isInOrder = named.every((column, at) => column === undefined || column === all[at]);
-  if (2 * namedCount < named.length || (isSkipped && isInOrder)) return;
-  const misfit = namesOf(record).find((_, at) => !named[at] || named.indexOf(named[at]) < at);
+const checkMisfit = (
+  candidate: Candidate,
+  all: readonly ImportColumn[],
+  isSkipped: boolean,
+): void => {
+  const { record, names, named } = candidate;
+  const stored = all.filter((column) => !column.isGenerated);
+  const isInOrder = named.every((column, at) => column === undefined || column === stored[at]);
+  if (!namesHalf(candidate) || (isSkipped && isInOrder)) return;
+  const misfit = names.find((_, at) => !named[at] || named.indexOf(named[at]) < at);
   const remedy = isInOrder
     ? `go by position with --skip ${record.index + 1}`
     : 'remove the line to go by position';
@@ -93,27 +117,30 @@ const checkMisfit = (record: CsvRecord, all: readonly ImportColumn[], isSkipped:
  * The record whose fields each name a different column of an existing table. A skipped one counts,
  * so that an import which continues with `--skip` keeps the order.
  *
- * @throws CodedError if the first record seems to be a title, or headings that do not fit
+ * @throws CodedError if headings follow the first record, or do not fit
  */
 export const findHeadings = (
-  { skipped, first, following, skip }: FileStart,
-  columns: readonly ImportColumn[],
+  start: FileStart,
+  all: readonly ImportColumn[],
 ): Headings | undefined => {
-  const found = [...skipped, first].flatMap((record) => headingsFrom(record, columns) ?? []);
+  const candidateOf = (record: CsvRecord): Candidate => {
+    const names = namesOf(record, start);
+    const named = namedColumnsOf(names, all);
+    return { record, names, named, columns: [...new Set(named.filter((it) => it !== undefined))] };
+  };
+  const [skipped, first] = [start.skipped.map(candidateOf), candidateOf(start.first)];
   // A title can have the name of one column, so the widest wins.
-  const [widest] = found.toSorted((a, b) => b.columns.length - a.columns.length);
-  if (skip === 0) return widest;
-  const widthFound = Math.max(1, widest?.columns.length ?? 0);
-  const later = following.find(
-    (record) => record.fields.length > widthFound && headingsFrom(record, columns),
-  );
-  if (later !== undefined) throw titleError(first, later);
+  const [widest] = [...skipped, first]
+    .filter(isComplete)
+    .toSorted((a, b) => b.columns.length - a.columns.length);
+  if (start.skip === 0) return widest;
+  const countFound = Math.max(1, (widest ?? first).columns.length);
+  const later = start.following
+    .map(candidateOf)
+    .find((it) => it.columns.length > countFound && namesHalf(it));
+  if (later !== undefined) throw titleError(first.record, later.record);
   if (widest !== undefined) return widest;
-  for (const record of skipped) checkMisfit(record, columns, true);
-  if (skip !== undefined) return undefined;
-  checkMisfit(first, columns, false);
-  const next = following.find((record) => filledCountOf(record) > 1);
-  const isTitle = filledCountOf(first) === 1 && /\p{L}/u.test(first.fields[0] ?? '');
-  if (isTitle && next !== undefined && columns.length > 1) throw titleError(first, next);
+  for (const candidate of skipped) checkMisfit(candidate, all, true);
+  if (start.skip === undefined) checkMisfit(first, all, false);
   return undefined;
 };

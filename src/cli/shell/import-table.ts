@@ -1,19 +1,28 @@
 // The table that `.import` fills: its columns, or how it is created.
 import { CodedError } from '#base/errors.ts';
 import { foldCase, quoteName } from '#db/sql/names.ts';
+import { findReferences, type Reference } from './import-references.ts';
 import type { ShellSession } from './session.ts';
 
 export interface ImportColumn {
   readonly name: string;
-  /** As declared. Empty if it has none, or if the user may not read it. */
+  /** As declared. Empty if it has none. */
   readonly type: string;
+  /** It is neither NOT NULL nor part of the primary key. */
+  readonly isOptional: boolean;
+  /** An export has its values, but SQLite computes them. */
+  readonly isGenerated: boolean;
 }
 
 export interface ImportTable {
+  /** The number of values that an INSERT takes. */
   readonly width: number;
   /** Undefined for a user who may not read the schema. */
   readonly columns: readonly ImportColumn[] | undefined;
+  readonly references: readonly Reference[];
 }
+
+const hiddenInVirtualTable = 1n;
 
 /** Undefined if there is no such table. @throws CodedError if the user may not insert into it */
 export const findTable = async (
@@ -27,12 +36,17 @@ export const findTable = async (
   if (failure?.startsWith('no such table')) return undefined;
   const width = failure === undefined ? 1 : / has (\d+) columns but 1 values/.exec(failure)?.[1];
   if (width === undefined) throw new CodedError('bad_request', String(failure));
-  const info = session.connection.keepsState
-    ? await session.run(`PRAGMA table_info(${quoteName(name)})`)
-    : undefined;
-  const rows = info?.kind === 'rows' ? info.rows : [];
-  const columns = rows.map(([, column, type]) => ({ name: String(column), type: String(type) }));
-  return { width: Number(width), columns: columns.length > 0 ? columns : undefined };
+  const info = await session.rowsOf(`PRAGMA table_xinfo(${quoteName(name)})`);
+  const columns = (info ?? [])
+    .filter(([, , , , , , hidden]) => hidden !== hiddenInVirtualTable)
+    .map(([, column, type, notNull, , keyPosition, hidden]) => ({
+      name: String(column),
+      type: String(type),
+      isOptional: !notNull && !keyPosition,
+      isGenerated: Boolean(hidden),
+    }));
+  if (columns.length === 0) return { width: Number(width), columns: undefined, references: [] };
+  return { width: Number(width), columns, references: await findReferences(session, name) };
 };
 
 /** Whether a table has all these columns. It asks in a way that needs only `execute`. */

@@ -1,6 +1,7 @@
 // The messages of /db/pipeline, which are those of libSQL's protocol, Hrana.
 import type { SqlError, SqlValue } from '#db/sqlite/connection.ts';
 import type { TransactionStatus } from '#http/hrana/stream.ts';
+import type { BoundValue } from './connection.ts';
 import type { ShellResult } from './results.ts';
 
 type HranaValue =
@@ -30,13 +31,20 @@ export interface PipelineResponse {
   )[];
 }
 
-const statementOf = (sql: string, values: readonly (string | null)[]): object => ({
+const hranaValueOf = (value: BoundValue): HranaValue => {
+  if (value === null) return { type: 'null' };
+  if (typeof value === 'string') return { type: 'text', value };
+  if (typeof value === 'number') return { type: 'float', value };
+  return { type: 'blob', base64: value.toBase64() };
+};
+
+const statementOf = (sql: string, values: readonly BoundValue[]): object => ({
   sql,
-  args: values.map((value) => (value === null ? { type: 'null' } : { type: 'text', value })),
+  args: values.map(hranaValueOf),
 });
 
 /** A request that runs one statement. `values` are bound to its `?` parameters. */
-export const executeRequest = (sql: string, values: readonly (string | null)[] = []): object => ({
+export const executeRequest = (sql: string, values: readonly BoundValue[] = []): object => ({
   type: 'execute',
   stmt: statementOf(sql, values),
 });
@@ -48,7 +56,7 @@ const atomicStep = { begin: 0, statement: 1, commit: 2 };
  * Like `executeRequest`, in a transaction of its own. The server recognizes this form and runs it
  * as one write. Separate requests for BEGIN and COMMIT would need the permission `transaction`.
  */
-export const atomicRequest = (sql: string, values: readonly (string | null)[]): object => {
+export const atomicRequest = (sql: string, values: readonly BoundValue[]): object => {
   const succeeded = (step: number): object => ({ type: 'ok', step });
   const steps = [
     { stmt: { sql: 'BEGIN' } },

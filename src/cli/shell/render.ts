@@ -5,7 +5,7 @@ import { escapeForTerminal } from '#base/text/escape.ts';
 import { quoteName, quoteString } from '#db/sql/names.ts';
 import type { SqlValue } from '#db/sqlite/connection.ts';
 import { encodeValue } from '#db/sqlite/results.ts';
-import type { Format } from './format.ts';
+import { type Format, nullTextOf } from './format.ts';
 import type { RowsResult } from './results.ts';
 
 /** The rows of one statement as text. Modes that are meant for people escape control characters. */
@@ -84,20 +84,19 @@ const literalOf = (value: SqlValue): string => {
   return String(value ?? 'NULL');
 };
 
-/** A real with 15 significant digits, as sqlite3 prints it with the format `%!.15g`. */
-const roundedReal = (value: number): string => {
+/** The shortest digits that give the same number, in the layout of sqlite3's format `%!.15g`. */
+const sqliteReal = (value: number): string => {
   if (!Number.isFinite(value)) return value > 0 ? 'Inf' : '-Inf';
-  const [mantissa, exponent = ''] = value.toExponential(14).split('e');
-  const needsExponent = Number(exponent) < -4 || Number(exponent) >= 15;
-  // Converting the digits back to a number drops their trailing zeros.
-  if (!needsExponent) return withPoint(String(Number(value.toPrecision(15))));
-  const twoDigitExponent = exponent.replace(/\b\d$/, '0$&');
-  return withPoint(`${Number(mantissa)}e${twoDigitExponent}`);
+  const size = Math.abs(value);
+  const needsExponent = size >= 1e15 || (size < 1e-4 && size > 0);
+  if (!needsExponent) return withPoint(String(value));
+  return withPoint(value.toExponential().replace(/(?<=e[+-])\d$/, '0$&'));
 };
 
-const textOf = (value: SqlValue, { style, nullValue = '' }: Format): string => {
-  if (typeof value === 'number') return style === 'sqlite3' ? roundedReal(value) : literalOf(value);
-  if (!(value instanceof Uint8Array)) return String(value ?? nullValue);
+const textOf = (value: SqlValue, format: Format): string => {
+  const { style } = format;
+  if (typeof value === 'number') return style === 'sqlite3' ? sqliteReal(value) : literalOf(value);
+  if (!(value instanceof Uint8Array)) return String(value ?? nullTextOf(format));
   // sqlite3 prints every BLOB as text, which cuts it at a zero byte and can give invalid UTF-8.
   // Such BLOBs are shown in hexadecimal instead.
   const isText = style === 'sqlite3' && isUtf8(value) && !value.includes(0);
@@ -114,16 +113,20 @@ const jsonOf = (value: SqlValue, type: string, format: Format): string => {
 
 /** Both styles quote an empty text, which could otherwise not be told from NULL. */
 const needsQuotes = {
-  // What RFC 4180 requires.
-  stockade: /^$|["\r\n]/,
+  // What RFC 4180 requires, and a space that would seem to belong to the separator.
+  stockade: /^$|^ |["\r\n]/,
   // Both kinds of quote, and all that is not visible ASCII.
   sqlite3: /^$|["']|[^!-~]/,
 };
 
 const csvField = (value: SqlValue, format: Format): string => {
   const text = textOf(value, format);
-  const isQuoted = needsQuotes[format.style].test(text) || text.includes(format.separator ?? ',');
-  return isQuoted && value !== null ? quoteName(text) : text;
+  if (value === null) return text;
+  const isQuoted =
+    needsQuotes[format.style].test(text) ||
+    text.includes(format.separator ?? ',') ||
+    text === format.nullValue;
+  return isQuoted ? quoteName(text) : text;
 };
 
 const paddingFor = (text: string, width: number): string =>

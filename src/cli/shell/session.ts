@@ -17,7 +17,7 @@ import {
 import { hasUnenforcedKeys, unenforcedKeysMessage } from './foreign-keys.ts';
 import type { Format } from './format.ts';
 import { formatRows } from './render.ts';
-import type { ShellResult } from './results.ts';
+import type { RowsResult, ShellResult } from './results.ts';
 import {
   beginsTransaction,
   createsTemporary,
@@ -244,6 +244,14 @@ export class ShellSession {
   /** Runs one statement without printing its result. @throws CodedError */
   run(statement: string): Promise<ShellResult> {
     return this.connection.run(statement, { level: this.state.level });
+  }
+
+  /** The rows of a query of the shell's own. Undefined if the user may not run it. */
+  async rowsOf(query: string): Promise<RowsResult['rows'] | undefined> {
+    if (!this.connection.keepsState) return undefined;
+    // At a weaker level, a table that was just created or filled could look empty.
+    const result = await this.connection.run(query, { level: 'weak' });
+    return result.kind === 'rows' ? result.rows : undefined;
   }
 
   /** Says, once, that the schema has foreign keys which this connection does not enforce. */

@@ -19,7 +19,6 @@ const initialFormat = (mode: Mode | undefined, isForPeople: boolean): Format => 
   if (mode === undefined && !isForPeople) return { style: 'sqlite3', mode: 'list' };
   const format: Format = { style: 'stockade', mode: 'column', headers: true };
   setMode(format, mode ?? 'column');
-  if (/column|box|table|markdown|line/.test(format.mode)) format.nullValue = 'NULL';
   return format;
 };
 

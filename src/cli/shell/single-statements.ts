@@ -1,6 +1,6 @@
 // Sends each statement as a separate request, for a user who may not read, and so has no stream.
 import { type ApiClient, workTimeoutMs } from '#cli/client/api-client.ts';
-import type { RunOptions, ShellConnection } from './connection.ts';
+import type { BoundValue, RunOptions, ShellConnection } from './connection.ts';
 import { parseResult, type ShellResult } from './results.ts';
 
 type DataPath = '/db/request' | '/db/query' | '/db/execute';
@@ -22,13 +22,14 @@ export class SingleStatements implements ShellConnection {
     return this.#send(`level=${level}&raw_values`, statement, signal);
   }
 
-  writeAtomically(statement: string, values: readonly (string | null)[]): Promise<ShellResult> {
-    return this.#send('transaction&raw_values', [statement, ...values]);
+  writeAtomically(statement: string, values: readonly BoundValue[]): Promise<ShellResult> {
+    const parameters = values.map((value) => (value instanceof Uint8Array ? [...value] : value));
+    return this.#send('transaction&raw_values', [statement, ...parameters]);
   }
 
   async #send(
     query: string,
-    statement: string | readonly (string | null)[],
+    statement: string | readonly unknown[],
     signal?: AbortSignal,
   ): Promise<ShellResult> {
     const request = { path: `${this.#path}?${query}`, body: JSON.stringify([statement]), signal };

@@ -1,81 +1,10 @@
 // `.import` of files as people save them: it stores their table, or stops and names the cause.
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { Readable } from 'node:stream';
-import { mock, type TestContext, test } from 'node:test';
-import { ApiClient } from '#cli/client/api-client.ts';
-import { runDotCommand } from '#cli/shell/dot-commands.ts';
-import { ShellSession } from '#cli/shell/session.ts';
-import { SingleStatements } from '#cli/shell/single-statements.ts';
-import { StreamConnection } from '#cli/shell/stream-connection.ts';
-import { basic, openTestApiServer, testPassword } from '#test/http/test-api-server.ts';
+import { readFileSync } from 'node:fs';
+import { test } from 'node:test';
 import { encodings } from '#test/support/encodings.ts';
 import { fc } from '#test/support/seeded-fast-check.ts';
-
-const setUp = async (context: TestContext, user = 'admin') => {
-  const server = await openTestApiServer(context);
-  const directory = mkdtempSync(join(tmpdir(), 'stockade-import-'));
-  const client = new ApiClient({
-    url: new URL(`https://127.0.0.1:${server.port}`),
-    ca: server.certificate.ca,
-    certificate: undefined,
-    authorization: basic(user, testPassword),
-    credentialsHint: '',
-  });
-  context.after(() => {
-    client.close();
-    rmSync(directory, { recursive: true });
-  });
-  const sql = async (...statements: readonly string[]) => {
-    const body = JSON.stringify(statements);
-    return JSON.parse((await server.send('POST', '/db/request', { user: 'admin', body })).text);
-  };
-  /** `FILE` in the script is a file with the given name and content. */
-  const shell = async (script: string | Buffer, name = 'f.csv', content: string | Buffer = '') => {
-    const path = join(directory, name);
-    writeFileSync(path, content);
-    const stream = user === 'admin' ? new StreamConnection(client, true) : undefined;
-    const session = new ShellSession({
-      runDotCommand,
-      client,
-      connection: stream ?? new SingleStatements(client, '/db/execute'),
-      isInteractive: false,
-      format: { style: 'sqlite3', mode: 'list' },
-      level: 'weak',
-    });
-    let messages = '';
-    const write = mock.method(process.stderr, 'write', (text: string) => {
-      messages += text;
-      return true;
-    });
-    const bytes =
-      typeof script === 'string' ? Buffer.from(script.replaceAll('FILE', path)) : script;
-    await session.runScript(Readable.from([bytes])).finally(() => write.mock.restore());
-    const { columns, values = [] } = (await sql('SELECT * FROM t')).results[0];
-    return { path, messages, hasFailed: session.failures > 0, columns, rows: values };
-  };
-  /** `table` is the definition of the table `t`, if it exists. */
-  const load = async (
-    content: string | Buffer,
-    { table = '', name = 'f.csv', before = '', options = '' } = {},
-  ) => {
-    await sql('DROP TABLE IF EXISTS t', ...(table ? [`CREATE TABLE t${table}`] : []));
-    return shell(`${before}\n.import ${options} FILE t`, name, content);
-  };
-  const stores = async (rows: unknown, ...input: Parameters<typeof load>) => {
-    const result = await load(...input);
-    assert.deepEqual([result.hasFailed, result.rows], [false, rows], result.messages);
-    return result;
-  };
-  const refuses = async (cause: RegExp, ...input: Parameters<typeof load>) => {
-    const result = await load(...input);
-    assert.deepEqual([result.hasFailed, result.rows], [true, []], result.messages);
-    assert.match(result.messages, cause);
-  };
-  return { sql, shell, load, stores, refuses };
-};
+import { setUp } from './import-fixture.ts';
 
 test('the separator is the one that splits the first line', async (t) => {
   const { stores, refuses } = await setUp(t);
@@ -104,18 +33,18 @@ test('a title stops the import, empty rows are counted, and headings are trimmed
     await refuses(/--skip/, 'Prices, net\nitem;price\nChair;12,50\n', { table });
   }
   await refuses(/--skip 1\b/, 'Prices\nChair,12\n', { table: '(a, b)' });
-  await stores([['Desk', ''], ...rows], 'Desk,\nChair,12\n', {
+  await stores([['Desk', null], ...rows], 'Desk,\nChair,12\n', {
     table: '(a, b)',
     options: '--skip 0',
   });
   await stores([['0', '12']], ',price\n0,12\n');
-  const { columns, messages } = await stores(rows, ',\nitem, price \n,\n\nChair,12\n,\n');
+  const { columns, messages } = await stores(rows, ',\nitem, price \n\n\nChair,12\n,\n');
   assert.deepEqual(columns, ['item', 'price']);
   assert.match(messages, /left out 4 empty rows/);
   await stores(rows, 'item,price\n  \nChair,12\n');
   await refuses(/title.*--skip 1\b/, 'Prices,,2026-01-31\nitem,price,count\nChair,12,1\n');
   await refuses(/title.*--skip 1\b/, 'sep=|\nitem|price\nChair|12\n');
-  await refuses(/line 1: a space stands before/, '"item", "price"\n"Chair", "12"\n');
+  await refuses(/line 2: a space stands before/, '"item","price"\n"Chair", "12"\n');
   await stores([['']], 'name\n""\n\n');
 });
 
@@ -153,7 +82,7 @@ test('headings that fit only in part are no row, and swap no columns', async (t)
 
 test('a column of numbers gets a number or NULL', async (t) => {
   const { stores, refuses } = await setUp(t);
-  await stores([[null, null, '']], '"",,\n', { table: '(a INTEGER, b REAL, c TEXT) STRICT' });
+  await stores([[null, null, '']], '"",,""\n', { table: '(a INTEGER, b REAL, c TEXT) STRICT' });
   const table = '(a BIGINT, b DECIMAL(9, 2), c POINT)';
   await stores([[7, 1200.5, 'x']], ' 7,1.2005e3,x\n', { table });
   await refuses(/line 1: "1,234.50" is not a number for the .* column b/, '1,"1,234.50",x', {
@@ -240,7 +169,7 @@ test('a random table, saved in any way, is imported unchanged or refused', async
     const usualName = { '\t': 'f.tsv', '|': 'f.txt' }[separator as string] ?? 'f.csv';
     const name = how.hasUsualName ? usualName : 'f.txt';
     const table = how.exists ? `(${headings.join(' TEXT,')} TEXT)` : '';
-    const result = await load(how.encode(text), { name, table });
+    const result = await load(how.encode(text), { name, table, options: '--empty-text' });
     const expected = result.hasFailed ? rows.slice(0, result.rows.length) : rows;
     assert.deepEqual(result.rows, expected, `${JSON.stringify(text)}: ${result.messages}`);
     if (!result.hasFailed) importedCount += 1;

@@ -9,7 +9,7 @@ import { parseResult, type RowsResult } from '#cli/shell/results.ts';
 const formatRows = (result: RowsResult, mode: Mode): string => {
   const format: Format = { style: 'stockade', mode, headers: true };
   setMode(format, mode);
-  return formatAs(result, mode === 'csv' ? format : { ...format, nullValue: 'NULL' });
+  return formatAs(result, format);
 };
 
 const rowsOf = (json: string): RowsResult => {
@@ -26,6 +26,16 @@ test('every number keeps the digits that the server sent', () => {
   assert.match(formatRows(mixed, 'column'), /9223372036854775807/);
   assert.match(formatRows(mixed, 'csv'), /^0\.30000000000000004,,$/m);
   assert.match(formatRows(mixed, 'json'), /"id":9223372036854775807/);
+});
+
+test('a script gets the shortest text that gives the same real', () => {
+  const reals = [1764061200.123456, 0.1 + 0.2, 2, 1e15, 999999999999999.9, 1.5e-5, 5e-324];
+  const result: RowsResult = { kind: 'rows', columns: [], types: [], rows: [reals] };
+  for (const mode of ['csv', 'list'] as const)
+    assert.equal(
+      formatAs(result, { style: 'sqlite3', mode, separator: ',' }),
+      '1764061200.123456,0.30000000000000004,2.0,1.0e+15,999999999999999.9,1.5e-05,5.0e-324\n',
+    );
 });
 
 test('columns fit their content, and NULL and BLOBs are shown explicitly', () => {

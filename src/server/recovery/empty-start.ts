@@ -1,5 +1,6 @@
-// Keeps automatic bootstrap from creating an empty cluster beside a store that has backups. After
-// the loss of all disks, that cluster would be ready and take writes as if nothing had happened.
+// Keeps automatic bootstrap from creating a cluster without the data that its store has: an empty
+// one, or one from a forgotten `restore.auto`. After the loss of all disks, that cluster would be
+// ready and take writes as if nothing had happened.
 
 import { startFetchJob } from '#backup/restore/fetch-process.ts';
 import { describeStore } from '#backup/store/backup-store.ts';
@@ -23,15 +24,18 @@ export const watchEmptyStart = (
   readStoreFile: () => Promise<FileReader>,
   clock: Clock,
 ): (() => Promise<string | undefined>) => {
-  const { store: path, beginEmptyAfter } = config.backup.auto;
-  if (path === undefined || startsFromBackup(config)) return async () => undefined;
+  const { store: path, beginEmptyAfter, rebuild } = config.backup.auto;
+  if (path === undefined || rebuild) return async () => undefined;
+  const [first, otherwise] = startsFromBackup(config)
+    ? ['remove restore.auto, and ', 'with the data of restore.auto']
+    : ['', 'empty'];
   const look = async (): Promise<string | undefined> => {
     const store = readStoreSettings(path, await readStoreFile());
     using job = startFetchJob({});
     const newest = await job.calls.findNewestBackup({ store });
     // The consent names a backup, so a forgotten one does not cover the next loss.
     if (newest === undefined || newest === beginEmptyAfter) return undefined;
-    return `all nodes are empty, but the store has backups. To restore them, restart the nodes with backup.auto.rebuild=true. To begin empty, restart them with backup.auto.beginEmptyAfter=${newest} (the newest in ${describeStore(store)})`;
+    return `all nodes are empty, but the store has backups. To restore them, ${first}restart the nodes with backup.auto.rebuild=true. To begin ${otherwise}, restart them with backup.auto.beginEmptyAfter=${newest} (the newest in ${describeStore(store)})`;
   };
   let last: { readonly atMs: number; readonly reason: string | undefined } | undefined;
   return async () => {

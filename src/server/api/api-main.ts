@@ -27,6 +27,7 @@ import { reportChildOutput } from '#base/ipc/child-output.ts';
 import { exitNow } from '#base/ipc/lifecycle.ts';
 import { connectionsMax, consoleFileBytesMax, resultFrameBytesMax } from '#base/limits.ts';
 import { logOutput } from '#base/telemetry/child-log.ts';
+import { faultFieldsOf } from '#base/telemetry/fault-fields.ts';
 import { createLogger, type Logger } from '#base/telemetry/logger.ts';
 import { ProcessMetrics, residentSamples } from '#base/telemetry/process-metrics.ts';
 import { ThrottledLog } from '#base/telemetry/throttled-log.ts';
@@ -164,7 +165,12 @@ const openApiServer = async (
     rqliteHabits: compat.rqlite,
     doubleQuotedStrings,
     onSlow: (slow) => log.warn({ ...slow }, 'slow request'),
-    onQueueFailure: (failure) => log.warn({ ...failure }, 'a queued write failed'),
+    // The message can quote a value, and readers of JSON would round the sequence as a number.
+    onQueueFailure: ({ sequence, code, applied, user, requestId, address }) =>
+      log.warn(
+        { sequence: String(sequence), code, applied, user, requestId, address },
+        'a queued write failed',
+      ),
     audit: {
       refuse: config.audit.onFailure === 'refuse',
       record: (event) => node.recordAudit(event).catch(() => false),
@@ -175,7 +181,8 @@ const openApiServer = async (
       if (code !== undefined || reason === 'CERT_HAS_EXPIRED')
         denials.warn(code ?? reason, { address, reason }, 'a client was refused');
     },
-    onFault: (requestId, error) => log.error({ requestId, err: error }, 'internal error'),
+    onFault: (requestId, error) =>
+      log.error({ requestId, fault: faultFieldsOf(error) }, 'internal error'),
   });
   setInterval(() => apiServer.sweepCertificates(), sweepIntervalMs).unref();
   const watch = new MaterialWatch({

@@ -11,6 +11,7 @@ import { type Child, spawnChild } from '#base/ipc/child.ts';
 import { type ChildChecks, connectChild, failOnlyTheCall } from '#base/ipc/child-channel.ts';
 import { watchLiveness } from '#base/ipc/liveness.ts';
 import type { Sample } from '#base/telemetry/exposition.ts';
+import { faultFieldsOf } from '#base/telemetry/fault-fields.ts';
 import type { Logger } from '#base/telemetry/logger.ts';
 import { apiServerCount } from '#config/node-memory.ts';
 import type { AuthorizationResult, AuthorizeRequest } from '#protocol/authorization.ts';
@@ -284,7 +285,9 @@ export class ApiServers {
         }),
       onClose: () => this.#onExit(server),
     });
-    const errorOf = failOnlyTheCall(channel, (err) => log.error({ err }, 'internal error'));
+    const errorOf = failOnlyTheCall(channel, (error) =>
+      log.error({ fault: faultFieldsOf(error) }, 'internal error'),
+    );
     channel.serve(serviceFor(channel, this), { errorOf });
     channel.serve(createHostService(start.config, this.#options.files), { errorOf });
     this.#lastNumber += 1;

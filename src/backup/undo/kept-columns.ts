@@ -3,7 +3,7 @@
 import { CodedError } from '#base/errors.ts';
 import { foldCase } from '#db/sql/names.ts';
 import type { Conflict, Reversal } from './net-changes.ts';
-import { positionsOf, type Schema, type Table } from './schema.ts';
+import { positionsNamed, positionsOf, type Schema, type Table } from './schema.ts';
 
 /** More than these are unlikely to be bookkeeping. */
 const suggestedColumnsMax = 3;
@@ -96,11 +96,6 @@ export const suggestColumns = (
   const hasKey = shared.some((name) => findKeyTable(name, changed, schema) !== undefined);
   return helps && !hasKey && shared.length <= suggestedColumnsMax ? shared : [];
 };
-
-const positionsNamed = (name: string, table: Table): readonly number[] =>
-  table.columns.flatMap((column, at) =>
-    [column, `${table.name}.${column}`].map(foldCase).includes(foldCase(name)) ? at : [],
-  );
 
 /** The first table in which the column identifies a row, or links it to another. */
 const findKeyTable = (

@@ -9,6 +9,15 @@ export interface UndoRequest {
   readonly indexes: readonly number[];
   /** See `KeptColumns`. */
   readonly keptColumns: readonly string[];
+  readonly fills: readonly Fill[];
+}
+
+/** The value that returning rows get in a column that was added while they were gone. */
+export interface Fill {
+  /** `column` for all tables that have it, or `table.column`. */
+  readonly name: string;
+  /** A literal of SQL. */
+  readonly value: string;
 }
 
 /** Further conflicts are only counted, so that a report fits one message. */
@@ -28,6 +37,8 @@ export const undoReportSchema = fields({
   kept: Type.Array(fields({ table: text, column: text, rows: count() })),
   /** Columns that would resolve conflicts if they were kept too. */
   suggestedColumns: texts,
+  /** As `table.column`: added columns that are NOT NULL, and lack a value in a conflict. */
+  unfilledColumns: texts,
   /** Full-text indexes that differ from their content, both with and without the script. */
   staleIndexes: texts,
   /** The script is too long for one write request; see docs/internals/formats.md#loads. */

@@ -10,7 +10,7 @@ import type { Segment } from '#backup/store/object-names.ts';
 import { CodedError } from '#base/errors.ts';
 import { parseText } from '#db/sql/statement-text.ts';
 import type { CommandKind } from '#protocol/command-kind.ts';
-import { cannotUndo, type UndoReport } from './report.ts';
+import { cannotUndo, type Fill, type UndoReport } from './report.ts';
 
 /** Which writes to undo. */
 export interface UndoChoice {
@@ -20,6 +20,7 @@ export interface UndoChoice {
   readonly except: readonly number[];
   /** See `KeptColumns`. */
   readonly keptColumns: readonly string[];
+  readonly fills?: readonly Fill[] | undefined;
 }
 
 interface ChosenWrites {
@@ -61,7 +62,11 @@ export const runUndo = async (
   const backup = newest.run.backups.findLast(({ index }) => index < firstIndex);
   if (backup === undefined) throw outOfReach(firstIndex, 'the store has no backup from before it');
   await using job = options.startSqlite({ directory: `${options.path}.replay` });
-  const request = { indexes: chosen.indexes, keptColumns: choice.keptColumns };
+  const request = {
+    indexes: chosen.indexes,
+    keptColumns: choice.keptColumns,
+    fills: choice.fills ?? [],
+  };
   const { end } = await replayInJob(job, { ...newest, backup }, options, request);
   const report = await job.calls.writeUndo(job.path);
   await job.moveResult(options.path);

@@ -90,6 +90,12 @@ export const shownKeyOf = ({ primaryKey, identity }: Table): readonly number[] =
 export const positionsOf = ({ table, names }: KeyColumns): readonly number[] =>
   names.map((name) => table.columns.findIndex((column) => foldCase(column) === foldCase(name)));
 
+/** @param name `column`, or `table.column` */
+export const positionsNamed = (name: string, table: Table): readonly number[] =>
+  table.columns.flatMap((column, at) =>
+    [column, `${table.name}.${column}`].map(foldCase).includes(foldCase(name)) ? at : [],
+  );
+
 const primaryKeySql = 'SELECT name FROM temp.pragma_table_info(?) WHERE pk > 0 ORDER BY pk';
 
 const typesSql = 'SELECT type FROM temp.pragma_table_info(?) ORDER BY cid';

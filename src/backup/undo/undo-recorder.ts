@@ -12,7 +12,7 @@ import type { AppliedBatch } from '#db/writer/writer.ts';
 import { commandKindOf } from '#protocol/command-kind.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/types.ts';
-import { findColumnSources, prepareDefaults } from './added-columns.ts';
+import { AddedValues, findColumnSources } from './added-columns.ts';
 import { KeptColumns } from './kept-columns.ts';
 import { NetChanges } from './net-changes.ts';
 import { cannotUndo, type UndoRequest } from './report.ts';
@@ -32,6 +32,7 @@ const tooManyRows = `changes more rows than can be compared (${changedBytesMax /
 export class UndoRecorder implements ReplayObserver {
   readonly firstIndex: number;
   readonly kept: KeptColumns;
+  readonly added: AddedValues;
   readonly changes: NetChanges;
   readonly keptWrites: KeptWrite[] = [];
   /** The chosen entries that wrote to each table whose rows cannot be seen, ascending. */
@@ -42,10 +43,11 @@ export class UndoRecorder implements ReplayObserver {
   readonly #files: FileSystem;
   #generation: Generation | undefined;
 
-  constructor({ indexes, keptColumns }: UndoRequest, files: FileSystem) {
+  constructor({ indexes, keptColumns, fills }: UndoRequest, files: FileSystem) {
     invariant(indexes[0] !== undefined, 'an undo has an entry');
     this.firstIndex = indexes[0];
     this.kept = new KeptColumns(keptColumns);
+    this.added = new AddedValues(fills);
     this.changes = new NetChanges(this.kept);
     this.#chosen = new Set(indexes);
     this.#files = files;
@@ -150,7 +152,7 @@ export class UndoRecorder implements ReplayObserver {
       );
     using engine = openEngine(path, { readonly: true });
     using scratch = openEngine(':memory:', { readonly: false });
-    const defaults = prepareDefaults(engine, scratch, table, sources);
+    const defaults = this.added.prepare(engine, scratch, table, sources);
     const current = finder.findRows(table, this.changes.reversalsIn(table));
     this.changes.addColumns(index, table, { sources, defaults }, current, schema);
   }

@@ -48,6 +48,7 @@ export const writeScript = (
   const schema = readSchema(engine);
   const changed = recorder.changes.changedTables(schema);
   recorder.kept.check(changed, schema);
+  recorder.added.check();
   const { plan, reversals, conflicts, untracked, staleIndexes } = separateConflicts(
     engine,
     recorder,
@@ -71,6 +72,10 @@ export const writeScript = (
     untracked: [...untracked, ...recorder.untracked].slice(0, listedConflictsMax),
     kept: recorder.kept.count(changed, reversals),
     suggestedColumns: suggestColumns(conflicts, changed, schema),
+    unfilledColumns: recorder.added.findUnfilled(
+      engine,
+      conflicts.map(({ reversal }) => reversal),
+    ),
     staleIndexes,
     isLongLoad: !fitsEntry,
   };

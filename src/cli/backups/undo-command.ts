@@ -1,7 +1,8 @@
 // `stockade undo`: writes the SQL that reverses some archived writes, and keeps all others.
 
+import { InvalidArgumentError } from '@commander-js/extra-typings';
 import { describeOtherEngines } from '#backup/restore/other-engines.ts';
-import type { UndoReport } from '#backup/undo/report.ts';
+import type { Fill, UndoReport } from '#backup/undo/report.ts';
 import type { UndoResult } from '#backup/undo/run-undo.ts';
 import { integerIn, splitList } from '#base/command-line/parsers.ts';
 import { inform } from '#base/command-line/process-io.ts';
@@ -24,6 +25,17 @@ const addNames = (text: string, earlier: readonly string[] = []): readonly strin
   ...splitList(text),
 ];
 
+const fillPattern =
+  /^([^=]+)=(NULL|TRUE|FALSE|[+-]?(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?|'(?:[^']|'')*'|x'(?:[\da-f]{2})*')$/i;
+
+const addFill = (text: string, earlier: readonly Fill[] = []): readonly Fill[] => {
+  const [, name, value] = fillPattern.exec(text) ?? [];
+  if (name !== undefined && value !== undefined) return [...earlier, { name, value }];
+  throw new InvalidArgumentError(
+    `Give a literal of SQL, as in post.hidden=0 or "post.state='new'".`,
+  );
+};
+
 export const undoCommand = archiveCommand('undo')
   .description('write the SQL that reverses some writes, and keeps all others')
   .argument(
@@ -39,6 +51,11 @@ export const undoCommand = archiveCommand('undo')
     'in an update, neither compare nor restore these columns, such as updated_at (comma-separated)',
     addNames,
   )
+  .option(
+    '--fill <COLUMN=VALUE>',
+    'what returning rows get in a column that was added since, such as post.hidden=0 (repeatable)',
+    addFill,
+  )
   .option('--skip-conflicts', 'leave out the rows that conflict, and what cannot be tracked')
   .option('--skip-partial', 'leave out the entries that match the filters only in part')
   .addHelpText('after', '\nExample: stockade undo 812 --store backups.json --output undo.sql')
@@ -46,7 +63,7 @@ export const undoCommand = archiveCommand('undo')
     const { since, until, user, token, address, text, cluster, timeline, output } = options;
     const conditions = { since, until, user, token, address, text };
     const { except = [], keepColumns: keptColumns = [] } = options;
-    const choice = { indexes: named ?? [], conditions, except, keptColumns };
+    const choice = { indexes: named ?? [], conditions, except, keptColumns, fills: options.fill };
     // An empty variable in a script must not choose every write.
     const hasFilter = Object.values(conditions).some((value) => (value ?? '') !== '');
     const hasIndexes = choice.indexes.length > 0;
@@ -134,6 +151,14 @@ const requireUsable = (
     });
   }
   const { report } = replay;
+  if (report.unfilledColumns.length > 0 && !skipConflicts) {
+    const flags = report.unfilledColumns.map((name) => `--fill ${name}=VALUE`).join(' ');
+    throw new CodedError(
+      'safety_check',
+      'returning rows have no value for a NOT NULL column that was added since; no file was written',
+      { hint: `Pass ${flags}, with the value that the migration gave to the other rows.` },
+    );
+  }
   if (report.conflictCount > 0 && !skipConflicts) {
     throw new CodedError(
       'safety_check',

@@ -74,6 +74,7 @@ export const startSqlite: StartSqliteJob = ({ directory }) => {
       startReplay: async (request) => service.startReplay(request),
       apply: async (request) => service.apply(request),
       finishReplay: async () => service.finishReplay(),
+      vacuum: async (request) => service.vacuum(request),
       writeUndo: async (request) => service.writeUndo(request),
       convert: async (request) => service.convert(request),
       makeFirstSnapshot: async (request) => service.makeFirstSnapshot(request),

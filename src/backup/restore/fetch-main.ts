@@ -85,11 +85,12 @@ interface ReplayRequest {
   readonly origin: StoreOrigin;
   /** See `ReplayOptions`. */
   readonly triesLoad?: boolean;
+  readonly vacuums?: boolean;
 }
 
 /** Runs `use` on a store. If it fails, the error says what the store can restore. */
 const withCatalog = async <Value>(
-  { path, origin, triesLoad = false }: ReplayRequest,
+  { path, origin, triesLoad = false, vacuums = false }: ReplayRequest,
   signal: AbortSignal,
   use: (catalog: Catalog, target: RestoreTarget, options: ReplayOptions) => Promise<Value>,
 ): Promise<Value> => {
@@ -102,11 +103,13 @@ const withCatalog = async <Value>(
   const work = async (store: BackupStore): Promise<Value> => {
     const catalog = await readCatalog(store, origin.target.cluster);
     const options = { store, identities, path, effects: systemEffects, startSqlite, onProgress };
-    return use(catalog, origin.target, { ...options, triesLoad }).catch((thrown: unknown) => {
-      const { code, message, details } = toJobError(thrown);
-      const hint = `${details.hint ?? ''} ${describeRanges(catalog)}`.trim();
-      throw new CodedError(code, message, { hint });
-    });
+    return use(catalog, origin.target, { ...options, triesLoad, vacuums }).catch(
+      (thrown: unknown) => {
+        const { code, message, details } = toJobError(thrown);
+        const hint = `${details.hint ?? ''} ${describeRanges(catalog)}`.trim();
+        throw new CodedError(code, message, { hint });
+      },
+    );
   };
   return withPatientStore(origin.store, { ...patience, signal }, work);
 };
@@ -178,7 +181,7 @@ interface FetchRequest {
 const prepareFile = async (
   { directory, origin, owner }: FetchRequest,
   signal: AbortSignal,
-): Promise<RestoreFileInfo & { readonly path: string }> => {
+): Promise<RestoreFileInfo & { readonly path: string; readonly objections: readonly string[] }> => {
   const path = newBackupPath({ dataDirectory: directory, ...systemEffects });
   preparedPath = path;
   await using converter = confinedSqlite(signal)({ directory: `${path}.convert` });
@@ -191,10 +194,13 @@ const prepareFile = async (
   await using checker = confinedSqlite(signal)({ directory: `${path}.check` });
   files.rename(path, checker.path);
   const settings = settingsOfNewCluster(owner, backup.settings);
-  await checker.calls.makeFirstSnapshot({ path: checker.path, owner: { ...owner, ...settings } });
+  const objections = await checker.calls.makeFirstSnapshot({
+    path: checker.path,
+    owner: { ...owner, ...settings },
+  });
   await checker.moveResult(path);
   syncFile(path, files);
-  return { ...backup, path };
+  return { ...backup, path, objections };
 };
 
 const service = {

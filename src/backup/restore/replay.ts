@@ -36,6 +36,8 @@ export interface ReplayOptions extends ArchiveSource {
   readonly hashesBackup?: boolean;
   /** Also check that a cluster would load the database. That needs room for a second copy. */
   readonly triesLoad?: boolean;
+  /** Leave out free space, which holds deleted rows. That too needs room for a second copy. */
+  readonly vacuums?: boolean;
 }
 
 /** A restored and verified database. */
@@ -109,6 +111,7 @@ export const restoreDatabase = async (
   const { name, index } = plan.backup;
   await using job = options.startSqlite({ directory: `${path}.replay` });
   const { base, end } = await replayInJob(job, plan, options);
+  if (options.vacuums === true) await job.calls.vacuum(job.path);
   const content =
     plan.lastIndex > index ? await job.calls.verify({ path: job.path, isPrivateCopy: true }) : base;
   const rebuiltTables = options.triesLoad === true ? await job.calls.tryLoad(job.path) : [];

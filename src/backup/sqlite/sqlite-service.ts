@@ -9,17 +9,20 @@ import { invariant } from '#base/invariant.ts';
 import type { NodeEffects } from '#base/io/effects.ts';
 import { removeBackupFile } from '#db/backup/backup-path.ts';
 import { checkBackupFile, verifyBackupFile } from '#db/backup/backup-state.ts';
+import { compactReplica } from '#db/backup/compact-copy.ts';
 import { writeVerifiedCopy } from '#db/backup/verified-copy.ts';
 import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
-import { convertFile } from '#db/load/convert-file.ts';
+import { convertFile, readObjects } from '#db/load/convert-file.ts';
 import { type DatabaseOwner, makeFirstSnapshot } from '#db/load/first-snapshot.ts';
 import { lastLoadId } from '#db/load/load-store.ts';
+import { findObjections } from '#db/load/objections.ts';
 import { copiesOnDisk } from '#db/load/upload.ts';
 import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { type Engine, openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles, fileBytes } from '#db/storage/database-files.ts';
 import { PositionStore } from '#db/storage/position.ts';
 import { busyTimeoutMs } from '#db/storage/write-ahead-log.ts';
+import { describeObjection } from '#protocol/load-objections.ts';
 import type { Entry } from '#raft/types.ts';
 import { type ReplayBase, Replayer } from './replayer.ts';
 
@@ -95,6 +98,17 @@ export const createSqliteService = (effects: NodeEffects) => {
     },
     finishReplay: () => replayer().finish(),
 
+    /** After `finishReplay`: removes the free space, as a backup does. */
+    vacuum: (path: string): void => {
+      requireDiskSpace(dirname(path), fileBytes(path, files), files);
+      const vacuumed = `${path}.vacuumed`;
+      {
+        using engine = openEngine(path, { readonly: true });
+        compactReplica(engine, vacuumed);
+      }
+      files.rename(vacuumed, path);
+    },
+
     /** After `finishReplay`: as {@link writeScript}. */
     writeUndo: (path: string) => {
       invariant(recorder !== undefined, 'the replay was started for an undo');
@@ -110,9 +124,12 @@ export const createSqliteService = (effects: NodeEffects) => {
       return found;
     },
 
-    /** As {@link makeFirstSnapshot}. */
-    makeFirstSnapshot: ({ path, owner }: { path: string; owner: DatabaseOwner }): void =>
-      makeFirstSnapshot(path, owner, Math.floor(clock.wallMs()), files),
+    /** As {@link makeFirstSnapshot}. Describes the objections that a load would have. */
+    makeFirstSnapshot: ({ path, owner }: { path: string; owner: DatabaseOwner }) => {
+      makeFirstSnapshot(path, owner, Math.floor(clock.wallMs()), files);
+      const schema = { objects: readObjects(path), foreignKeys: owner.foreignKeys };
+      return findObjections(schema).map(describeObjection);
+    },
 
     /**
      * Runs the checks of a load. Returns the tables whose indexes it would rebuild.

@@ -96,7 +96,11 @@ export const restoreCommand = clientCommand('restore')
       file === undefined ? { store: findStore({ ...node, store, identity }), target } : undefined;
     if (origin !== undefined && output !== undefined) {
       checkOutput(output, { mayReplace: force === true });
-      return restoreFrom(origin, (path) => saveFile(path, output), `saved to ${output}`);
+      return restoreFrom(
+        { origin, vacuums: true },
+        (path) => saveFile(path, output),
+        `saved to ${output}`,
+      );
     }
     if (config !== undefined && server !== undefined && (data ?? named) === undefined)
       requireSameCluster(config, server);
@@ -123,7 +127,7 @@ export const restoreCommand = clientCommand('restore')
         await load(path);
         await warnOfOrphans(client);
       };
-      if (origin !== undefined) return restoreFrom(origin, warnAndLoad, 'loaded');
+      if (origin !== undefined) return restoreFrom({ origin }, warnAndLoad, 'loaded');
       invariant(file !== undefined, 'a restore has a file or an origin');
       if (options.inSteps) await restoreInSteps(client, file, options.resume);
       else if (identity === undefined) await loadFile(client, file, options.replace);
@@ -156,12 +160,12 @@ const foreignKeysOf = async (client: ApiClient): Promise<boolean | undefined> =>
 };
 
 const restoreFrom = (
-  origin: StoreOrigin,
+  request: { readonly origin: StoreOrigin; readonly vacuums?: boolean },
   use: (path: string, database: RestoredDatabase) => Promise<void>,
   outcome: string,
 ) =>
   withReplay(
-    (job, path) => job.restore({ path, origin }),
+    (job, path) => job.restore({ ...request, path }),
     async (database, path) => {
       inform(`${database.name} is downloaded and verified`);
       inform(`restored up to ${describeRestored(database)}`);

@@ -99,7 +99,8 @@ const databaseBytes = (header: Buffer, fileBytes: number): number => {
   return bytes;
 };
 
-const readSchema = (path: string): readonly StoredObject[] => {
+/** The objects of a file. */
+export const readObjects = (path: string): readonly StoredObject[] => {
   using engine = openEngine(path, { readonly: true });
   applySettings(engine, readerSettings);
   return objectsOf(engine);
@@ -141,7 +142,7 @@ const gatherStatistics = (engine: Engine): void => {
 
 /** Our SQLite could not use views and triggers that have double-quoted strings. */
 const convertQuotes = (path: string): void => {
-  const updates = singleQuotedSchema(readSchema(path)).map(
+  const updates = singleQuotedSchema(readObjects(path)).map(
     ({ type, name, sql }) => `UPDATE sqlite_schema SET sql = ${quoteString(sql)}
       WHERE type = ${quoteString(type)} AND name = ${quoteString(name)};`,
   );

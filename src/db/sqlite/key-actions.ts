@@ -58,6 +58,7 @@ const cascadeError = (parent: string, effect: string): SqlError => ({
   message:
     `cannot drop the table ${parent}: its foreign key actions would ${effect}. ` +
     'To keep the child rows, send PRAGMA foreign_keys=OFF before BEGIN, in the same request or stream (docs/guides/orms.md#rebuilding-a-table). ' +
+    'In a rebuild, do not rename the old table, because foreign keys follow it: fill a new table, drop the old one, and rename the new one. ' +
     `To let the actions run, first run DELETE FROM ${quoteName(parent)}`,
 });
 

@@ -180,11 +180,12 @@ const storeGeneration = async (
     outdated: (reason) => log.warn(reason),
   });
   const owner = { cluster: identity.cluster, ...chosenSettings(config) };
-  const { path, ...backup } = await job.calls.fetch({ directory, origin, owner });
+  const { path, objections, ...backup } = await job.calls.fetch({ directory, origin, owner });
   const { name, otherEngines = [], rebuiltTables } = backup;
   log.info({ name }, 'fetched and verified the backup to restore');
   if (otherEngines.length > 0) log.warn(describeOtherEngines(otherEngines));
   if (rebuiltTables.length > 0) log.warn(describeRebuiltIndexes(rebuiltTables));
+  for (const objection of objections) log.warn(objection);
   const cluster = backupFrom(name)?.cluster ?? '';
   const denied =
     origin.kind === 'store'

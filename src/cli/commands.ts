@@ -20,6 +20,7 @@ import { membershipCommands } from './cluster/membership-commands.ts';
 import { purgeCommand } from './cluster/purge-command.ts';
 import { statusCommands } from './cluster/status-commands.ts';
 import { importCommand } from './import-command.ts';
+import { migrateCommand } from './migrations/migrate-command.ts';
 import { recoverCommand } from './recover-command.ts';
 import { runCommand } from './run-command.ts';
 import { shellCommand } from './shell/shell-command.ts';
@@ -56,6 +57,7 @@ const ungrouped: readonly CommandUnknownOpts[] = [
   auditCommand,
   checkCommand,
   shellCommand,
+  migrateCommand,
   ...fileCommands,
   restoreCommand,
   backupsCommand,
@@ -68,7 +70,7 @@ const ungrouped: readonly CommandUnknownOpts[] = [
 ];
 
 const helpGroups: Readonly<Record<string, readonly string[]>> = {
-  'Everyday commands:': ['up', 'shell', 'status', 'nodes', 'check', 'user'],
+  'Everyday commands:': ['up', 'shell', 'status', 'nodes', 'check', 'user', 'migrate'],
   'Slow or stuck requests:': ['queries', 'kill', 'top'],
   'Backups and mistakes:': ['backup', 'dump', 'restore', 'backups', 'history', 'undo'],
   'Setting up a cluster:': ['init', 'admit', 'join', 'run', 'ready', 'import'],

@@ -5,7 +5,7 @@ import { resolve } from 'node:path';
 import { InvalidArgumentError } from '@commander-js/extra-typings';
 import { decompressBackup } from '#backup/fetch-backup.ts';
 import { inform, listenForStop, type StopRequest } from '#base/command-line/process-io.ts';
-import { CodedError, type ErrorCode, toCodedError } from '#base/errors.ts';
+import { CodedError, toCodedError } from '#base/errors.ts';
 import { readStart, systemErrorCode, systemFiles } from '#base/io/file-system.ts';
 import { cryptoRandom } from '#base/io/random.ts';
 import { saveOutput } from '#base/io/save-output.ts';
@@ -16,16 +16,12 @@ import {
   inputError,
   inputKindOf,
   isEmptyFile,
+  isTransientLoadError,
   openInput,
   readScriptFile,
 } from '#cli/client/transfer.ts';
 import { isGzip } from '#db/backup/compression.ts';
-import {
-  keysAdvice,
-  mayBeAboutKeys,
-  scriptError,
-  transientLoadErrors,
-} from '#protocol/load-errors.ts';
+import { keysAdvice, mayBeAboutKeys, scriptError } from '#protocol/load-errors.ts';
 import { planSteps, type Step } from './script-steps.ts';
 import { withTemporaryFile } from './verified-download.ts';
 
@@ -63,10 +59,6 @@ const retryMs = 500;
 /** A step is given up this long after its first failure. */
 const retryMsMax = 60_000;
 const progressIntervalMs = 1000;
-
-/** The node may be restarting, or another load may be running. */
-const isTransient = (code: ErrorCode): boolean =>
-  transientLoadErrors.has(code) || code === 'shutting_down' || code === 'database_locked';
 
 /**
  * Reads all of `file` before it applies anything. It may be gzipped; `-` is standard input.
@@ -187,7 +179,8 @@ const applyStep = async (
         throw stoppedAt(step, scriptError(lineIn(step, line), reason), certainPoint, advice);
       }
       mayBeApplied ||= leavesDoubt(error);
-      if (!isTransient(error.code) || Date.now() > (untilMs ?? Infinity)) throw fail(error);
+      if (!isTransientLoadError(error.code) || Date.now() > (untilMs ?? Infinity))
+        throw fail(error);
       if (untilMs === undefined) inform(`${error.message}; trying again`);
       untilMs ??= Date.now() + retryMsMax;
       await withTimeout(stop.requested, retryMs, undefined);
@@ -198,7 +191,7 @@ const applyStep = async (
 const leavesDoubt = ({ code, details }: CodedError): boolean => {
   if (code === 'key_reused') return true;
   if (details.applied !== undefined) return details.applied !== 'no';
-  return isTransient(code) && systemErrorCode(details.cause) !== 'ECONNREFUSED';
+  return isTransientLoadError(code) && systemErrorCode(details.cause) !== 'ECONNREFUSED';
 };
 
 /** Converts a line of the text that was sent to one of the file. */

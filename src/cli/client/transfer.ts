@@ -6,7 +6,7 @@ import { text } from 'node:stream/consumers';
 import { decompressIfGzip } from '#backup/fetch-backup.ts';
 import { requireCompleteFile } from '#backup/incomplete-database.ts';
 import { inform, report } from '#base/command-line/process-io.ts';
-import { CodedError } from '#base/errors.ts';
+import { CodedError, type ErrorCode } from '#base/errors.ts';
 import { openStream } from '#base/io/file-streams.ts';
 import { systemFiles } from '#base/io/file-system.ts';
 import { readChunks } from '#base/io/large-file.ts';
@@ -17,6 +17,7 @@ import { planSteps } from '#cli/backups/script-steps.ts';
 import { gunzipBytes, isGzip } from '#db/backup/compression.ts';
 import { readScript, type ScriptStatement } from '#db/load/read-script.ts';
 import { scanScript } from '#db/load/scan-script.ts';
+import { transientLoadErrors } from '#protocol/load-errors.ts';
 import { type ApiClient, workTimeoutMs } from './api-client.ts';
 
 const progressIntervalMs = 1000;
@@ -151,7 +152,8 @@ const bytesPerObject = 40_000;
 /** Usual for a dump. */
 const gzipExpansion = 5;
 
-const warnOfLock = async (
+/** Says how long a load on a copy will stop other writes. */
+export const warnOfLock = async (
   client: ApiClient,
   textBytes: number,
   allowsSteps: boolean,
@@ -239,11 +241,19 @@ export const loadFile = async (client: ApiClient, file: string, replace = false)
   }
 };
 
-/** @param bytes the size for progress reports; 0 if it is not known */
-const upload = async (
+/** Also if the node is restarting, or another load is running. */
+export const isTransientLoadError = (code: ErrorCode): boolean =>
+  transientLoadErrors.has(code) || code === 'shutting_down' || code === 'database_locked';
+
+/**
+ * Makes one attempt at a load.
+ *
+ * @param bytes the size for progress reports; 0 if it is not known
+ */
+export const upload = async (
   client: ApiClient,
   path: string,
-  chunks: AsyncIterable<Buffer>,
+  chunks: AsyncIterable<Buffer> | Iterable<Buffer>,
   bytes: number,
 ): Promise<void> => {
   let sentBytes = 0;
@@ -267,7 +277,7 @@ const upload = async (
     const reply = await client.openSuccessful({ method: 'POST', path, body, type, timeoutMs: 0 });
     response = await text(reply.body);
     const warning = reply.body.headers['x-stockade-warning'];
-    if (typeof warning === 'string') report(warning.slice(0, messageCharactersMax));
+    if (typeof warning === 'string') report(warning);
   } finally {
     clearInterval(progress);
     body.destroy();

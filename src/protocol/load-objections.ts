@@ -15,7 +15,7 @@ export interface Objection {
 
 const advice: Readonly<Record<ObjectionKind, string>> = {
   'broken-keys':
-    'Every insert into a table with such a key fails. Create the parent table or a unique index on its columns, or rebuild the child table without the key (docs/guides/restoring.md#broken-foreign-keys).',
+    'Every insert into a table with such a key fails. Create the parent table or a unique index on its columns, or rebuild the child table without the key.',
 };
 
 const shownFindingsMax = 5;

@@ -501,7 +501,7 @@ export const sections = {
         'A new cluster restores the newest state of this store, and starts empty only if the store is empty.',
       ),
       beginEmptyAfter: text(
-        'Lets automatic bootstrap create an empty cluster although the store has backups, if the newest has this name. The waiting nodes log that name.',
+        'Lets automatic bootstrap create a cluster that is empty, or from `restore.auto`, although the store has backups, if the newest has this name. The waiting nodes log that name.',
       ),
     },
   },

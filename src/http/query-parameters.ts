@@ -9,6 +9,7 @@ import * as Type from 'typebox';
 import { CodedError } from '#base/errors.ts';
 import { parseGoDurationMs } from '#base/text/duration.ts';
 import { loadPlans } from '#protocol/backend.ts';
+import { objectionKinds } from '#protocol/load-objections.ts';
 import { queryKeysMax } from './limits.ts';
 
 const flagValues = ['', 'true', '1', 'false', '0'];
@@ -51,7 +52,10 @@ export const parameterSchemas = {
   queue: flag('Queue the write and respond immediately.'),
   wait: flag('Respond only after the operation has completed.'),
   replace: flag('A dump replaces the database instead of adding to it.'),
-  plan: oneOf(loadPlans, 'Add SQL text only as one write, as one step, or on a copy.'),
+  plan: oneOf(loadPlans, 'Add SQL text only as one write, as one step, or on a copy, or check it.'),
+  allow: Type.String({
+    description: `Load in spite of these, separated by commas: ${objectionKinds.join(', ')}.`,
+  }),
   leader: flag('Require this node to be the leader.'),
   noleader: flag('Do not require a leader.'),
   sync: flag('Wait until this node has caught up.'),
@@ -239,6 +243,7 @@ export const parametersFrom = (query: Query) => ({
   // This one destroys data: `replace=false` must not set it, even with `compat.rqlite`.
   replace: choose(['', 'true', '1'], query.replace) !== undefined,
   plan: choose(loadPlans, query.plan),
+  allow: query.allow || undefined,
   noLeader: query.noleader !== undefined,
   sync: query.sync !== undefined,
   lag: query.lag !== undefined,

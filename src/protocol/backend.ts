@@ -1,5 +1,6 @@
 // Replies of the node that both the API server and lower layers use. The interface that returns
 // them is `Backend` in service/backend.ts.
+import type { ObjectionKind } from './load-objections.ts';
 import type { WriteRefusal } from './write-request.ts';
 
 /** The reason why an operation failed. It becomes a coded error. */
@@ -63,13 +64,16 @@ export interface LoadableFile {
  * - `write`: never on a copy.
  * - `step`: the same, for a part of a script.
  * - `copy`: always on a copy.
+ * - `check`: not at all. It only gets the objections that a write would get.
  */
-export const loadPlans = ['write', 'step', 'copy'] as const;
+export const loadPlans = ['write', 'step', 'copy', 'check'] as const;
 
 export interface PlanOptions {
   /** SQL text starts from an empty database. */
   readonly replace: boolean;
   readonly plan?: (typeof loadPlans)[number] | undefined;
+  /** The objections in spite of which the load goes on. */
+  readonly allow?: readonly ObjectionKind[] | undefined;
   /** The parameters of a write for which the API server has memory. */
   readonly valuesMax: number;
 }

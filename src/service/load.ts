@@ -61,8 +61,7 @@ export const load = async (
     const accountBytes = caller.charge?.accountBytes ?? accountBytesMax;
     const valueBytes = accountBytesPerValue[options.plan === 'step' ? 'step' : 'script'];
     const plan = await job.receive(body, {
-      replace: options.replace,
-      plan: options.plan,
+      ...options,
       valuesMax: Math.floor(accountBytes / valueBytes),
     });
     if (plan.kind === 'request') {

@@ -31,6 +31,7 @@ export const loadChecks: ChildChecks<LoadService> = {
         baseIndex: count(),
         result: text,
         otherForeignKeys: Type.Optional(flag),
+        objections: Type.Immutable(Type.Array(text)),
         rebuiltTables: Type.Immutable(Type.Array(text)),
       }),
     ),

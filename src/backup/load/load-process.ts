@@ -73,12 +73,15 @@ export const openLoad = async (
     build: async () => {
       killIfOrphaned(job);
       const built = await inTime(job.calls.build(), workBytes);
-      const { rebuiltTables, otherForeignKeys, ...file } = built;
+      const { rebuiltTables, otherForeignKeys, objections, ...file } = built;
       const warnings: string[] = [];
       if (rebuiltTables.length > 0)
         warnings.push(`index_rebuilt: ${describeRebuiltIndexes(rebuiltTables)}`);
       if (otherForeignKeys !== undefined)
         warnings.push(`foreign_keys_differ: ${describeOtherForeignKeys(otherForeignKeys)}`);
+      // A header has only ASCII.
+      for (const text of objections)
+        warnings.push(`unsafe_schema: ${text.replace(/[^ -~]/g, '?')}`);
       return {
         ...file,
         warning: warnings.join('; '),

@@ -16,6 +16,8 @@ import { clientCommand, findServer } from '#cli/client/connection-options.ts';
 import { loadFile, saveFile } from '#cli/client/transfer.ts';
 import { findTarget, isUrl, namedTarget } from '#cli/target.ts';
 import { describeOtherForeignKeys } from '#db/storage/cluster-settings.ts';
+import { objectionKinds } from '#protocol/load-objections.ts';
+import { allowOption } from './allow-option.ts';
 import { warnOfOrphans } from './orphans.ts';
 import { describeRestored, withReplay } from './replay-job.ts';
 import { parseResumePoint, restoreInSteps } from './restore-in-steps.ts';
@@ -45,6 +47,7 @@ export const restoreCommand = clientCommand('restore')
     ),
   )
   .option('--resume <POINT>', 'with --in-steps: go on where it has stopped', parseResumePoint)
+  .addOption(allowOption)
   .addOption(storeOption)
   .option(
     '--to <TIME>',
@@ -119,18 +122,20 @@ export const restoreCommand = clientCommand('restore')
     // A directory that was found is found again, because naming it would make it trusted.
     const isFound = namedTarget({ data, server: named }) === undefined && server !== config;
     return withClient({ ...credentials, server: isFound ? undefined : server }, async (client) => {
-      const load = (path: string) => loadFile(client, path);
+      const { replace, allow } = options;
+      const load = (path: string) => loadFile(client, path, { allow });
       const warnAndLoad = async (path: string, { settings }: RestoredDatabase) => {
         const foreignKeys = settings?.foreignKeys;
         if (foreignKeys !== undefined && (await foreignKeysOf(client)) === !foreignKeys)
           report(`warning: ${describeOtherForeignKeys(foreignKeys)}`);
-        await load(path);
+        // It is what a cluster had, and may be all that is left of it.
+        await loadFile(client, path, { allow: objectionKinds });
         await warnOfOrphans(client);
       };
       if (origin !== undefined) return restoreFrom({ origin }, warnAndLoad, 'loaded');
       invariant(file !== undefined, 'a restore has a file or an origin');
-      if (options.inSteps) await restoreInSteps(client, file, options.resume);
-      else if (identity === undefined) await loadFile(client, file, options.replace);
+      if (options.inSteps) await restoreInSteps(client, file, options.resume, allow);
+      else if (identity === undefined) await loadFile(client, file, { replace, allow });
       else await withUncompressed(file, readIdentities(resolve(identity), systemFiles), load);
       await warnOfOrphans(client);
       inform(`${file} is loaded`);

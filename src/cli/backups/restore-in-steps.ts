@@ -17,6 +17,8 @@ import {
   inputKindOf,
   isEmptyFile,
   isTransientLoadError,
+  type LoadChoices,
+  loadPath,
   openInput,
   readScriptFile,
 } from '#cli/client/transfer.ts';
@@ -69,6 +71,7 @@ export const restoreInSteps = (
   client: ApiClient,
   file: string,
   from: ResumePoint = { applied: 0 },
+  allow?: LoadChoices['allow'],
 ): Promise<void> =>
   withPlainFile(file, async (path) => {
     requireSteppable(file, readStart(path, 64, systemFiles));
@@ -76,8 +79,27 @@ export const restoreInSteps = (
     const { steps, total } = planSteps(() => readScriptFile(path), from.applied);
     if (from.applied > total)
       throw new CodedError('usage', `--resume is beyond the ${total} statements of ${file}`);
+    // Once a part is applied, the trial would fail on the tables that it has created.
+    if (from.applied === 0 && from.run === undefined) await checkSchema(client, path, allow);
     await applySteps(client, steps(), from, total);
   });
+
+const shapesSchema = /^(?:CREATE|ALTER|DROP|PRAGMA|BEGIN|COMMIT|END|ROLLBACK|SAVEPOINT|RELEASE)\b/i;
+
+/** No step shows the schema that the whole file leaves, so the server tries that first. */
+const checkSchema = async (
+  client: ApiClient,
+  path: string,
+  allow: LoadChoices['allow'],
+): Promise<void> => {
+  const texts = readScriptFile(path)
+    .map(({ text }) => text)
+    .filter((text) => shapesSchema.test(text))
+    .toArray();
+  if (!texts.some((text) => /^(?:CREATE|ALTER|DROP)\b/i.test(text))) return;
+  const body = `${texts.join(';\n')}\n;`;
+  await client.request({ path: loadPath('plan=check', allow), body, type: 'text/plain' });
+};
 
 /** The text is read several times, so a stream or a gzip file is first saved. */
 const withPlainFile = async (file: string, work: (path: string) => Promise<void>) => {

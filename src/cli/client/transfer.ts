@@ -18,6 +18,7 @@ import { gunzipBytes, isGzip } from '#db/backup/compression.ts';
 import { readScript, type ScriptStatement } from '#db/load/read-script.ts';
 import { scanScript } from '#db/load/scan-script.ts';
 import { transientLoadErrors } from '#protocol/load-errors.ts';
+import type { ObjectionKind } from '#protocol/load-objections.ts';
 import { type ApiClient, workTimeoutMs } from './api-client.ts';
 
 const progressIntervalMs = 1000;
@@ -180,14 +181,29 @@ export const warnOfLock = async (
     );
 };
 
+export interface LoadChoices {
+  /** A dump replaces the database instead of adding to it. */
+  readonly replace?: boolean | undefined;
+  readonly allow?: readonly ObjectionKind[] | undefined;
+}
+
+/** The API path of a load. `parameter` may be empty. */
+export const loadPath = (parameter: string, allow: LoadChoices['allow']): string => {
+  const query = [parameter, allow && `allow=${allow.join()}`].filter(Boolean).join('&');
+  return query === '' ? '/db/load' : `/db/load?${query}`;
+};
+
 /**
  * Sends a database file or SQL text, gzipped or not, to `/db/load`; `-` is standard input. Warns
  * before a load that stops other writes.
  *
- * @param replace a dump replaces the database instead of adding to it
  * @throws CodedError the server's error, or `bad_request` if a statement failed
  */
-export const loadFile = async (client: ApiClient, file: string, replace = false): Promise<void> => {
+export const loadFile = async (
+  client: ApiClient,
+  file: string,
+  { replace = false, allow }: LoadChoices = {},
+): Promise<void> => {
   const { stream, bytes } = await openInput(file);
   const head: Buffer[] = [];
   let headBytes = 0;
@@ -205,11 +221,11 @@ export const loadFile = async (client: ApiClient, file: string, replace = false)
     // The server would accept it as SQL text without statements.
     if (isEmptyFile(Buffer.concat(head, Math.min(headBytes, 64))))
       throw inputError(`${file} is empty`);
-    const send = (query: string) => upload(client, `/db/load${query}`, chunks(), bytes);
+    const send = (query: string) => upload(client, loadPath(query, allow), chunks(), bytes);
     const kind = await kindOfHead(head);
-    if (replace || kind === 'file') return await send(replace ? '?replace' : '');
+    if (replace || kind === 'file') return await send(replace ? 'replace' : '');
     try {
-      if (headBytes <= headBytesMax) return await send('?plan=write');
+      if (headBytes <= headBytesMax) return await send('plan=write');
     } catch (error) {
       if (!(error instanceof CodedError) || error.code !== 'statement_too_expensive') throw error;
       if (error.details.applied !== 'no') throw error;
@@ -224,7 +240,7 @@ export const loadFile = async (client: ApiClient, file: string, replace = false)
     const allowsSteps =
       kind === 'sql' && holdsFor(file, whole(), (read) => planSteps(read).total > 0);
     await warnOfLock(client, workBytes, allowsSteps);
-    await send('?plan=copy');
+    await send('plan=copy');
   } catch (error) {
     // These are SQLite's words.
     if (

@@ -4,7 +4,13 @@
 import { inform } from '#base/command-line/process-io.ts';
 import { CodedError, toCodedError } from '#base/errors.ts';
 import type { ApiClient } from '#cli/client/api-client.ts';
-import { isTransientLoadError, upload, warnOfLock } from '#cli/client/transfer.ts';
+import {
+  isTransientLoadError,
+  type LoadChoices,
+  loadPath,
+  upload,
+  warnOfLock,
+} from '#cli/client/transfer.ts';
 import type { Migration } from './migration.ts';
 import { isApplied, type Records, readRecords, recordSql } from './records.ts';
 
@@ -58,6 +64,7 @@ export const applyOnce = async (
   migrations: readonly Migration[],
   script: string,
   known: Records,
+  allow: LoadChoices['allow'],
 ): Promise<boolean> => {
   const pause = createPatience();
   let [records, plan, mayBeOurs] = [known, 'write', false];
@@ -67,7 +74,7 @@ export const applyOnce = async (
     // The record comes first, so that no open comment can hide it. It adds no line.
     const body = Buffer.from(`${recordSql(pending, records)} ${script}\n`);
     if (plan === 'copy') await warnOfLock(client, body.length, false);
-    const error = await upload(client, `/db/load?plan=${plan}`, [body], body.length).then(
+    const error = await upload(client, loadPath(`plan=${plan}`, allow), [body], body.length).then(
       () => undefined,
       toCodedError,
     );

@@ -3,9 +3,11 @@
 import { InvalidArgumentError, Option } from '@commander-js/extra-typings';
 import { inform, print, report } from '#base/command-line/process-io.ts';
 import { CodedError } from '#base/errors.ts';
+import { allowOption } from '#cli/backups/allow-option.ts';
 import { warnOfOrphans } from '#cli/backups/orphans.ts';
 import { type ApiClient, withClient } from '#cli/client/api-client.ts';
 import { clientCommand } from '#cli/client/connection-options.ts';
+import type { LoadChoices } from '#cli/client/transfer.ts';
 import { applyOnce, awaitRecords } from './apply.ts';
 import { inFile, type Migration, readMigrations, scriptOf } from './migration.ts';
 import { findMissing, isApplied, type Records, requireRunnable } from './records.ts';
@@ -29,8 +31,9 @@ export const migrateCommand = clientCommand('migrate')
       .argParser(parseNumber)
       .conflicts('pending'),
   )
+  .addOption(allowOption)
   .addHelpText('after', '\nExample: stockade migrate prisma/migrations')
-  .action((directory, { pending: onlyLists, markApplied, ...connection }) => {
+  .action((directory, { pending: onlyLists, markApplied, allow, ...connection }) => {
     const migrations = readMigrations(directory);
     if (markApplied !== undefined && !migrations.some(({ number }) => number === markApplied))
       throw new CodedError('usage', `${directory} has no migration with the number ${markApplied}`);
@@ -44,14 +47,14 @@ export const migrateCommand = clientCommand('migrate')
       }
       if (markApplied !== undefined) {
         const marked = pending.filter(({ number }) => number <= markApplied);
-        await applyOnce(client, marked, '', records);
+        await applyOnce(client, marked, '', records, allow);
         for (const { name } of marked) print(`marked as applied: ${name}`);
       } else if (onlyLists) {
         for (const { name } of pending) print(name);
         requireRunnable(migrations, records);
       } else {
         requireRunnable(migrations, records);
-        await applyAll(client, pending, records);
+        await applyAll(client, pending, records, allow);
       }
       if (pending.length === 0) inform('no migration is pending');
     });
@@ -61,14 +64,17 @@ const applyAll = async (
   client: ApiClient,
   pending: readonly Migration[],
   first: Records,
+  allow: LoadChoices['allow'],
 ): Promise<void> => {
   // A deploy should not stop halfway for a fault that the text shows.
   const scripts = new Map(pending.map((migration) => [migration, scriptOf(migration)]));
   let records = first;
   for (const [migration, script] of scripts) {
-    const isOurs = await applyOnce(client, [migration], script, records).catch((error: unknown) => {
-      throw error instanceof CodedError ? explainFailure(migration, error, records) : error;
-    });
+    const isOurs = await applyOnce(client, [migration], script, records, allow).catch(
+      (error: unknown) => {
+        throw error instanceof CodedError ? explainFailure(migration, error, records) : error;
+      },
+    );
     print(`${isOurs ? 'applied' : 'applied by another run'}: ${migration.name}`);
     records = { ...records, hasTable: true };
   }

@@ -20,9 +20,20 @@ import { ensureEmptyDirectory, uploadsDirectory } from '#db/storage/generations.
 import { PositionStore } from '#db/storage/position.ts';
 import { busyTimeoutMs } from '#db/storage/write-ahead-log.ts';
 import type { PlanOptions, WritePlan } from '#protocol/backend.ts';
-import { type ConvertedFile, convertFile, dropInternalTables } from './convert-file.ts';
+import {
+  describeObjection,
+  type ObjectionKind,
+  requireAllowed,
+} from '#protocol/load-objections.ts';
+import {
+  type ConvertedFile,
+  convertFile,
+  dropInternalTables,
+  readObjects,
+} from './convert-file.ts';
+import { type ClusterSchema, findObjections, foreseeObjections } from './objections.ts';
 import { planScript } from './plan-script.ts';
-import { planWrite, type WriteOptions } from './plan-write.ts';
+import { planWrite } from './plan-write.ts';
 import { readScript, type ScriptStatement } from './read-script.ts';
 import { runScript } from './run-script.ts';
 import type { RequestLimits, ScriptPlan } from './scan-script.ts';
@@ -42,6 +53,8 @@ export type UploadPlan =
 export interface BuiltFile extends Omit<ConvertedFile, 'settings'> {
   /** The `db.foreignKeys` that a backup records, if this cluster has the other value. */
   readonly otherForeignKeys?: boolean;
+  /** Describes the objections that were allowed. */
+  readonly objections: readonly string[];
   /** The applied index of the database that it extends; 0 if it replaces the database. */
   readonly baseIndex: number;
   /** The element of `results` for SQL text, as JSON; empty for a database file. */
@@ -67,7 +80,7 @@ const failedDumpEnd = 'ROLLBACK; -- due to errors';
 const badRequest = (message: string, hint: string): CodedError =>
   new CodedError('bad_request', message, { hint, applied: 'no' });
 
-const readSchema = (database: string): Pick<WriteOptions, 'objects' | 'foreignKeys'> => {
+const readSchema = (database: string): ClusterSchema => {
   using engine = openEngine(database, { readonly: true, busyTimeoutMs });
   const foreignKeys = recordedSettings(new PositionStore(engine))?.foreignKeys === true;
   return { objects: objectsOf(engine), foreignKeys };
@@ -86,6 +99,7 @@ export class Upload {
   #bytes = 0;
   #spaceCheckedUpTo = 0;
   #script: (ScriptPlan & { readonly replace: boolean }) | undefined;
+  #allowed: readonly ObjectionKind[] = [];
   #output: OpenFile | undefined;
 
   constructor(options: UploadOptions) {
@@ -112,10 +126,17 @@ export class Upload {
   }
 
   /** @throws CodedError `bad_request`, `statement_refused` */
-  plan({ replace, plan, valuesMax }: PlanOptions): UploadPlan {
+  plan({ replace, plan, allow = [], valuesMax }: PlanOptions): UploadPlan {
+    this.#allowed = allow;
     const bytes = this.#bytes;
     const start = this.#peek(0);
-    if (start.indexOf(databaseMagic) === 0) return { kind: 'replace', bytes };
+    const isDatabase = start.indexOf(databaseMagic) === 0;
+    if (plan === 'check' && (isDatabase || replace))
+      throw badRequest(
+        'plan=check is for SQL text that adds to the database',
+        'Nothing was changed.',
+      );
+    if (isDatabase) return { kind: 'replace', bytes };
     if (start.indexOf('age-encryption.org/') === 0) {
       throw badRequest('the file is encrypted', 'Use stockade restore FILE --identity KEYFILE.');
     }
@@ -136,21 +157,25 @@ export class Upload {
         'Only a database file, or a dump with BEGIN and COMMIT, can replace the database.',
       );
     }
+    const { dataDirectory, files } = this.#options;
+    const { database } = currentDatabaseFiles(dataDirectory, files);
+    const mayBeWrite = script.fitsEntry && plan !== 'copy';
+    // A later step may bring what this one lacks.
+    if (plan === 'check' || (mayBeWrite && plan !== 'step'))
+      requireAllowed(foreseeObjections(this.#statements(), this.#schema()), allow);
+    if (plan === 'check') return { kind: 'request', text: '' };
     if (script.request !== undefined && plan === undefined) {
       // rqlite returns one empty result for blank text, and none for an empty body.
       return { kind: 'request', text: script.request || (bytes > 0 ? ' ' : '') };
     }
-    const { dataDirectory, files } = this.#options;
-    const { database } = currentDatabaseFiles(dataDirectory, files);
-    const write =
-      script.fitsEntry && plan !== 'copy'
-        ? planWrite([...this.#statements()], {
-            // Only the sender of a step has seen the whole script.
-            isDump: script.isDump && plan !== 'step',
-            ...readSchema(database),
-            valuesMax,
-          })
-        : undefined;
+    const write = mayBeWrite
+      ? planWrite([...this.#statements()], {
+          // Only the sender of a step has seen the whole script.
+          isDump: script.isDump && plan !== 'step',
+          ...this.#schema(),
+          valuesMax,
+        })
+      : undefined;
     return {
       ...(write ?? { kind: 'extend' }),
       bytes: bytes + (files.status(database)?.bytes ?? 0),
@@ -164,9 +189,7 @@ export class Upload {
     if (script === undefined) {
       const { settings, ...file } = this.#convert(this.#inputPath, false);
       const foreignKeys = settings?.foreignKeys;
-      const isOther =
-        foreignKeys !== undefined &&
-        foreignKeys !== readSchema(currentDatabaseFiles(dataDirectory, files).database).foreignKeys;
+      const isOther = foreignKeys !== undefined && foreignKeys !== this.#schema().foreignKeys;
       return {
         ...file,
         ...(isOther && { otherForeignKeys: foreignKeys }),
@@ -217,16 +240,34 @@ export class Upload {
     this.#output = undefined;
   }
 
-  #convert(path: string, isOwn: boolean): ConvertedFile {
+  #schema(): ClusterSchema {
+    const { dataDirectory, files } = this.#options;
+    return readSchema(currentDatabaseFiles(dataDirectory, files).database);
+  }
+
+  #convert(path: string, isOwn: boolean): ConvertedFile & Pick<BuiltFile, 'objections'> {
     const { files } = this.#options;
     const converted = convertFile(path, this.#outputPath, files, isOwn);
+    const current = this.#schema();
+    const objections = findObjections(
+      { ...current, objects: readObjects(this.#outputPath) },
+      this.#script?.replace === false ? current.objects : [],
+    );
+    // Only a backup from a store records settings. It is what a cluster had, and may be all that is
+    // left of it.
+    if (isOwn || converted.settings === undefined) requireAllowed(objections, this.#allowed);
     this.#output = files.open(this.#outputPath, 'write');
     const source = files.open(path, 'write');
     this.#unlink();
     dropFile(source);
     dropFile(this.#input);
     const { bytes } = this.#output.status();
-    return { ...converted, bytes, digest: sha256Of(this.#output, bytes) };
+    return {
+      ...converted,
+      bytes,
+      digest: sha256Of(this.#output, bytes),
+      objections: objections.map(describeObjection),
+    };
   }
 
   #unlink(): void {

@@ -7,6 +7,7 @@ import { socketIdleMsMin } from '#http/limits.ts';
 import { empty, idempotencyHeader, redirected, results, textOf } from '#http/openapi/schemas.ts';
 import { callerOf } from '#http/plugins/auth.ts';
 import { querySchema } from '#http/query-parameters.ts';
+import { objectionKindsFrom } from '#protocol/load-objections.ts';
 import type { DataResult } from '#service/data-request.ts';
 import { load } from '#service/load.ts';
 import { redirectTo, remoteLeaderUrl, setServedBy, waitForLeader } from './replies.ts';
@@ -49,7 +50,15 @@ export const loadRoutes: FastifyPluginAsyncTypebox = async (app) => {
     },
     schema: {
       summary: 'Replaces the database with a file, or runs SQL text on it.',
-      querystring: querySchema('timings', 'pretty', 'redirect', 'replace', 'plan', 'timeout'),
+      querystring: querySchema(
+        'timings',
+        'pretty',
+        'redirect',
+        'replace',
+        'plan',
+        'allow',
+        'timeout',
+      ),
       headers: idempotencyHeader,
       response: { 200: results, 301: redirected },
     },
@@ -68,7 +77,7 @@ export const loadRoutes: FastifyPluginAsyncTypebox = async (app) => {
     },
     schema: {
       summary: 'Replaces the database of a single node with a file or a dump.',
-      querystring: querySchema('timeout'),
+      querystring: querySchema('allow', 'timeout'),
       response: { 200: empty('The database was replaced.') },
     },
     handler: boot,
@@ -116,9 +125,11 @@ const loadBody = async (
   replace: boolean,
 ): Promise<DataResult> => {
   const { plan, timings, timeoutMs } = request.state.parameters;
+  const list = request.state.parameters.allow;
+  const allow = list === undefined ? [] : objectionKindsFrom(list);
   try {
     const idempotencyKey = idempotencyKeyOf(request);
-    const options = { replace, plan, timings, timeoutMs, idempotencyKey };
+    const options = { replace, plan, allow, timings, timeoutMs, idempotencyKey };
     const { services } = request.server;
     const result = await load(services, callerOf(request), readBody(request), options);
     if (result.warning !== '') {

@@ -68,6 +68,10 @@ test('migrations on one node', async (t) => {
         'CREATE TABLE a(x); DROP TABLE Team; CREATE TABLE Team(id PRIMARY KEY)',
         /cannot drop the table Team/,
       ],
+      [
+        'PRAGMA foreign_keys=OFF; ALTER TABLE Team RENAME TO a; CREATE TABLE Team(id PRIMARY KEY); DROP TABLE a',
+        /--allow broken-keys/,
+      ],
       [`CREATE TABLE a(x);\n${tooLong}INSERT INTO Player VALUES (7)`, /on a copy.*FOREIGN KEY/s],
     ] as const)
       assert.match((await migrate({ ...first, '2_bad.sql': sql }).expectExit(1)).stderr, message);

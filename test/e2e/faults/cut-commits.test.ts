@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
+import { programOfCommit, releaseWithoutSocket } from '#test/e2e/support/old-release.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { endless, runningAt } from '#test/e2e/support/token-users.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
@@ -155,13 +155,13 @@ test('a COMMIT that is cut at any point has its true outcome at another node, by
 });
 
 test(
-  'the previous release refuses the socket, expires a handle, and tells the outcome as any node',
-  requiresCommit(previousRelease),
+  '1.7 refuses the socket, expires a handle, and tells the outcome as any node',
+  requiresCommit(releaseWithoutSocket),
   async (t) => {
     const { cluster, connect, socketTo, httpsTo, begin, hasRow, cutEverywhere } = await start(t);
     const { pid, config } = cluster.file.nodes[2] ?? assert.fail();
     await killPid(pid, 'SIGINT');
-    startNode(t, config, 'ignore', programOfCommit(previousRelease));
+    startNode(t, config, 'ignore', programOfCommit(releaseWithoutSocket));
     await waitUntilReady(cluster, 2);
     assert.match(await connect(2).opened, /^404 /);
     await cutEverywhere(0, [httpsTo(2)]);

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { previousRelease, programOfCommit, refusedRelease } from '#test/e2e/support/old-release.ts';
+import { oldestPeerRelease, programOfCommit, refusedRelease } from '#test/e2e/support/old-release.ts';
 import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
 import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
@@ -42,7 +42,7 @@ test('an upgrade that skips 1.7', requiresCommit(refusedRelease), async (t) => {
 
   await t.test('leaves that node able to run 1.7', async () => {
     await killAndWait(upgraded, 'SIGINT');
-    upgraded = startNode(t, first.config, 'ignore', programOfCommit(previousRelease));
+    upgraded = startNode(t, first.config, 'ignore', programOfCommit(oldestPeerRelease));
     assert.equal((await cluster.queryReplica(0, 'SELECT a FROM t')).join(), 'before,during');
   });
 

@@ -9,6 +9,12 @@ export const previousRelease = 'd47e34369f2514c417c20c3190653228cde04608';
 /** The commit of 1.7.0, the last release whose new clusters had foreign keys off. */
 export const releaseWithKeysOff = 'c62c1b8255f9a1457974c240c6607966c1befc38';
 
+/** The commit of 1.7.0, the last release without `/v3/socket`. */
+export const releaseWithoutSocket = 'c62c1b8255f9a1457974c240c6607966c1befc38';
+
+/** The commit of 1.7.0, the oldest release that is accepted as a peer. */
+export const oldestPeerRelease = 'c62c1b8255f9a1457974c240c6607966c1befc38';
+
 /** The commit of 1.5.0, the last release in which a DROP TABLE could delete child rows. */
 export const releaseWithCascadingDrop = 'db35597674a6ed733cbeb8c9b4308b6d9c84325f';
 

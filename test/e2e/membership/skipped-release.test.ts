@@ -4,7 +4,11 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { oldestPeerRelease, programOfCommit, refusedRelease } from '#test/e2e/support/old-release.ts';
+import {
+  oldestPeerRelease,
+  programOfCommit,
+  refusedRelease,
+} from '#test/e2e/support/old-release.ts';
 import { killAndWait, killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
 import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';

@@ -179,12 +179,12 @@ def test_a_script_may_have_triggers(db):
     assert db.execute("SELECT v FROM t ORDER BY id").fetchall() == [(1,), (";",), (2,)]
 
 
-def test_a_counter_that_the_server_has_not_kept_is_refused(db):
+def test_a_counter_outlasts_its_transaction(db):
     db.execute("INSERT INTO t VALUES (7, 7)")
     assert db.execute("SELECT last_insert_rowid()").fetchone() == (7,)
     db.commit()
-    with pytest.raises(sqlite3.NotSupportedError, match="lastrowid"):
-        db.execute("INSERT INTO t (v) VALUES (last_insert_rowid())")
+    added = db.execute("INSERT INTO t (v) VALUES (last_insert_rowid() + 10) RETURNING v")
+    assert added.fetchone() == (17,)
 
 
 def test_after_a_failed_commit_nothing_runs_until_the_rollback(db):

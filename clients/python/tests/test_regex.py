@@ -1,9 +1,11 @@
 """A regular expression has Python's meaning, or is refused."""
 
+import contextlib
 import re
 import sqlite3
 
 import pytest
+import sqlalchemy as sa
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -55,3 +57,68 @@ def test_random_patterns_match_as_in_python(db):
             assert re.search(r"with \\[bB]", str(error))
 
     check()
+
+
+people = sa.Table(
+    "people",
+    sa.MetaData(),
+    sa.Column("name", sa.Text),
+    sa.Column("regexp", sa.Text),
+    sa.CheckConstraint(r"name REGEXP '^\w'"),
+)
+
+
+@pytest.fixture
+def connection(db, url):
+    engine = sa.create_engine(url)
+    with engine.begin() as connection:
+        people.create(connection)
+        connection.execute(people.insert(), [{"name": "José"}, {"name": "É b"}])
+        yield connection
+    engine.dispose()
+
+
+def test_sqlalchemy_deletes_only_what_python_would(connection):
+    connection.execute(people.delete().where(~people.c.name.regexp_match(r"^\w+$")))
+    assert connection.execute(people.select()).all() == [("José", None)]
+
+
+def test_sqlalchemy_refuses_a_pattern_from_a_column(connection):
+    with pytest.raises(sa.exc.NotSupportedError, match="compute it in Python"):
+        connection.execute(people.delete().where(people.c.name.regexp_match(people.c.regexp)))
+
+
+def test_a_check_that_is_reflected_and_created_again_keeps_its_meaning(connection):
+    copy = sa.Table("people", sa.MetaData(), autoload_with=connection)
+    copy.drop(connection)
+    copy.create(connection)
+    connection.execute(copy.insert(), {"name": "Éva"})
+    with pytest.raises(sa.exc.IntegrityError):
+        connection.execute(copy.insert(), {"name": "-"})
+
+
+@pytest.mark.filterwarnings("ignore:Python cannot run")
+@pytest.mark.parametrize(
+    ("sql", "parameters"),
+    [
+        ("SELECT ?2, 'é' REGEXP ?1, ?1, ? AS regexp", [r"\w", 2, 3]),
+        (
+            "SELECT :a, regexp(:a, 'é'), 'É' NOT REGEXP ('(?i)' || (:b)) AND 1",
+            {"a": r"\W", "b": "é"},
+        ),
+        ("SELECT regexp, NOT regexp FROM (SELECT 'é''' REGEXP'\\w''' /* ? */ AS regexp)", []),
+    ],
+)
+def test_a_registered_search_has_the_results_of_sqlite3(db, sql, parameters):
+    with contextlib.closing(sqlite3.connect(":memory:")) as expected:
+        for one in db, expected:
+            one.create_function("regexp", 2, lambda *pair: bool(re.search(*pair)))
+        assert (
+            db.execute(sql, parameters).fetchall() == expected.execute(sql, parameters).fetchall()
+        )
+
+
+def test_a_registered_function_that_is_no_search_is_refused(db):
+    db.create_function("regexp", 2, lambda *pair: bool(re.match(*pair)))
+    with pytest.raises(sqlite3.OperationalError, match="Python cannot run on the server"):
+        db.execute("DELETE FROM t WHERE v REGEXP 'a'")

@@ -13,13 +13,14 @@ import { installPython, needsPython, python, run, variablesOf } from './python.t
 const needsRelease = needsPython.skip ? needsPython : requiresCommit(previousRelease);
 
 test(
-  'the previous release passes the tests of outcomes and of executemany',
+  'the previous release passes the tests of outcomes, of executemany, and of contention',
   needsRelease,
   async (t) => {
     await installPython();
     const cluster = await Cluster.startFromNothing(1, [], programOfCommit(previousRelease));
     t.after(() => cluster.remove());
     const files = ['failures', 'outcomes', 'executemany'].map((name) => `tests/test_${name}.py`);
+    files.push('tests/test_concurrently.py::test_contention_loses_no_update_and_gives_no_error');
     const variables = { ...variablesOf(cluster), ['EXAMPLES']: '20' };
     t.diagnostic(await run([python, '-m', 'pytest', '-q', ...files], variables));
   },

@@ -36,6 +36,7 @@ from sqlite3.dbapi2 import (
     register_converter,
 )
 
+from .concurrent import concurrently
 from .connection import Connection, connect
 from .cursor import Cursor, Row
 from .errors import OutcomeUnknownError, ResultLostError, RetryableError
@@ -77,6 +78,7 @@ __all__ = [
     "Warning",
     "adapters",
     "complete_statement",
+    "concurrently",
     "connect",
     "converters",
     "register_adapter",

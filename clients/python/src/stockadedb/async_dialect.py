@@ -5,6 +5,7 @@ and rolls back; see async_worker.py.
 """
 
 import asyncio
+import contextvars
 import threading
 import weakref
 from typing import Any
@@ -52,7 +53,9 @@ class _Connection(aiosqlite.Connection):
     async def _execute(self, fn: Any, *args: Any, **kwargs: Any) -> Any:
         task = asyncio.current_task()
         self._worker.task = None if task is None else weakref.ref(task)
-        return await super()._execute(fn, *args, **kwargs)  # type: ignore[no-untyped-call]
+        # The thread must know whether the task is within `concurrently`.
+        in_context = contextvars.copy_context().run
+        return await super()._execute(in_context, fn, *args, **kwargs)  # type: ignore[no-untyped-call]
 
     @aiosqlite.context.contextmanager
     async def cursor(self) -> aiosqlite.Cursor:

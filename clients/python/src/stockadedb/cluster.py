@@ -23,14 +23,15 @@ from .errors import error_from, outcome_unknown, transaction_closed
 from .exchange import Exchange, Loss, Node, Reply
 from .nodes import Health, Target, find_target
 from .process import Stopwatch
-from .protocol import Pipeline, PipelineResponse
+from .protocol import Pipeline, PipelineResponse, continues_stream
 from .statement import decode
 
 #: `write` is any statement outside a transaction that is not known to be a `read`.
 #: `abort` is the rollback of a transaction whose baton a failed call may have used up.
 Purpose = Literal["read", "write", "begin", "step", "commit", "rollback", "abort"]
 
-#: No repeat begins later than this after the first failure.
+#: The first attempt that begins later than this after the first failure is the last. One that began
+#: earlier may have stalled until another node took over, which must then be asked.
 _REPEAT_SECONDS_MAX = 30
 #: While a response is late, the client asks this often who leads.
 _LATE_SECONDS = 1
@@ -88,7 +89,7 @@ class Cluster:
             Exception: what `Credentials.current` raises, before anything is sent.
         """
         # Keys belong to a user, so a repeat with another credential could be applied again.
-        kept = self._transaction_credential if pipeline["baton"] is not None else None
+        kept = self._transaction_credential if continues_stream(pipeline) else None
         credential = kept or self._credentials.current()
         if purpose == "begin":
             self._transaction_credential = credential
@@ -186,7 +187,7 @@ class _Call:
         self._cluster = cluster
         self._purpose = purpose
         self._body = _ENCODER.encode(pipeline).encode()
-        self._has_baton = pipeline["baton"] is not None
+        self._has_baton = continues_stream(pipeline)
         self._context = credential.context
         self._headers = {"content-type": "application/json", "idempotency-key": key}
         if credential.token is not None:
@@ -223,6 +224,7 @@ class _Call:
                 # A request whose response comes too late would only leave the outcome in doubt.
                 self._cluster.note_failure(target.node)
                 raise self._after_timeout(last)
+            is_last = since_failure is not None and since_failure.seconds > _REPEAT_SECONDS_MAX
             result = self._attempt(target)
             if not isinstance(result, _Failure):
                 return result
@@ -230,7 +232,7 @@ class _Call:
             if not result.is_temporary:
                 raise self._after_refusal(result)
             last, since_failure = result, since_failure or Stopwatch()
-            if self._remaining <= pause or since_failure.seconds > _REPEAT_SECONDS_MAX:
+            if self._remaining <= pause or is_last:
                 raise self._after_timeout(last)
             _logger.info(
                 "Repeating a call (%s) after %.1f s: attempt %d at %s failed with %s",

@@ -175,7 +175,7 @@ class Connection:
             if mode is True:
                 session.commit()
             elif mode is False and not session.in_transaction:
-                session.begin()
+                session.begin(kind="standing")
             self._autocommit = mode
 
     def cursor(self, factory: Callable[[Connection], Cursor] = Cursor) -> Cursor:
@@ -216,7 +216,7 @@ class Connection:
     ) -> None:
         """Accepts the function, though SQL that calls it fails. Likewise the next three methods.
 
-        The exception is `regexp`: it warns, and SQL calls the server's own.
+        The exception is a `regexp` that acts as `re.search`: it warns, and SQL can call it.
         """
         self._register(Signature("function", str.lower(name), narg), func)
 
@@ -278,7 +278,7 @@ class Connection:
         with self._in_use() as session:
             if self._autocommit is False:
                 session.control(statement_from(verb))
-                session.begin()
+                session.begin(kind="standing")
             elif self._autocommit is not True and session.in_transaction:
                 session.control(statement_from(verb))
 
@@ -287,7 +287,7 @@ class Connection:
             if callback is None:
                 self._registrations.overrides.discard(signature)
             else:
-                self._registrations.add(session, signature)
+                self._registrations.add(session, signature, callback)
 
     def _refuse_callback(self, callback: object) -> None:
         self._open_session()

@@ -1,10 +1,12 @@
 """Applies `detect_types` and `text_factory` to a result, as `sqlite3` does."""
 
+import contextlib
 import re
 import sqlite3
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from .errors import error_from
 from .protocol import Column
 
 #: From `register_converter`, or a `text_factory`.
@@ -33,6 +35,24 @@ def convert_row(
     """`converters` has an element for each column, or none at all."""
     pairs = zip(row, converters or [None] * len(row), strict=True)
     return tuple(_convert(value, converter, text_factory) for value, converter in pairs)
+
+
+def check_texts(rows: Sequence[Sequence[Any]], text_factory: Converter) -> None:
+    """Refuses to give a `text_factory` bytes that may not be the stored ones.
+
+    The server sends U+FFFD for each byte that is not UTF-8.
+    """
+    if not any(isinstance(value, str) and "\ufffd" in value for row in rows for value in row):
+        return
+    with contextlib.suppress(Exception):
+        # As with `errors="replace"`.
+        if text_factory(b"\xff") == text_factory("\ufffd".encode()):
+            return
+    raise error_from(
+        "SQLITE_ERROR",
+        "A text has U+FFFD, which may stand for bytes that are not UTF-8; select CAST(x AS BLOB) "
+        "to get them. The statement has run, and its rows can be fetched with text_factory = str",
+    )
 
 
 def _convert(value: Any, converter: Converter | None, text_factory: Converter) -> Any:

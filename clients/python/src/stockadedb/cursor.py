@@ -8,11 +8,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from sqlite3 import LEGACY_TRANSACTION_CONTROL
 from typing import TYPE_CHECKING, Any
 
-from .conversion import Converter, column_converter, column_name, convert_row
+from .concurrent import active_runs
+from .conversion import Converter, check_texts, column_converter, column_name, convert_row
 from .errors import RetryableError, partly_applied
 from .protocol import Column
-from .session import Session, is_control
+from .session import Session
 from .statement import Parameters, Statement, split_script, statement_from
+from .transaction import is_control
 
 if TYPE_CHECKING:
     from .connection import Connection
@@ -32,6 +34,7 @@ class Cursor:
         "_lastrowid",
         "_rowcount",
         "_rows",
+        "_unchecked_rows",
         "arraysize",
         "row_factory",
     )
@@ -44,6 +47,8 @@ class Cursor:
         self._converters: list[Converter | None] = []
         self._rowcount = -1
         self._lastrowid: int | None = None
+        #: The whole result, until a `text_factory` is known to get its texts as they are stored.
+        self._unchecked_rows: Sequence[Sequence[Any]] = ()
         #: None once the cursor is closed.
         self._rows: Iterator[tuple[Any, ...]] | None = iter(())
 
@@ -77,6 +82,7 @@ class Cursor:
                 self._describe(result["cols"])
                 self._rowcount = result["affected_row_count"] if statement.changes_rows else -1
                 self._rows = iter(_as_tuples(result["rows"]))
+                self._unchecked_rows = result["rows"]
             self._lastrowid = session.last_rowid
         return self
 
@@ -133,7 +139,12 @@ class Cursor:
         return self
 
     def __next__(self) -> Any:
-        row = next(self._open_rows())
+        rows = self._open_rows()
+        if self._unchecked_rows and self._connection.text_factory is not str:
+            # This precedes the first row, because a write cannot return its rows a second time.
+            check_texts(self._unchecked_rows, self._connection.text_factory)
+            self._unchecked_rows = ()
+        row = next(rows)
         if self._converts:
             row = convert_row(row, self._converters, self._connection.text_factory)
         # `sqlite3.Row` accepts only its own cursors.
@@ -141,7 +152,7 @@ class Cursor:
         return row if factory is None else factory(self, row)
 
     def close(self) -> None:
-        self._rows = None
+        self._rows, self._unchecked_rows = None, ()
 
     def setinputsizes(self, sizes: object, /) -> None:
         """Does nothing, as DB-API 2.0 allows."""
@@ -170,14 +181,17 @@ class Cursor:
         """Forgets the last result, and takes the connection for one call."""
         self._open_rows()
         self._description, self._rowcount, self._rows = None, -1, iter(())
+        self._unchecked_rows = ()
         return self.connection._in_use()
 
     @contextlib.contextmanager
     def _implicit_transaction(self, session: Session, statement: Statement) -> Iterator[None]:
-        is_enabled = self._connection._begins_implicitly
-        begins = is_enabled and statement.changes_rows and not session.in_transaction
+        may_begin = self._connection._begins_implicitly and not session.in_transaction
+        begins = may_begin and statement.changes_rows
         if begins:
             session.begin()
+        elif may_begin and statement.is_query and active_runs():
+            session.begin(kind="for_reads")
         try:
             yield
         except sqlite3.Error as error:

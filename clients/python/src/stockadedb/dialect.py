@@ -163,8 +163,13 @@ class StockadeDialect(SQLiteDialect_pysqlite):
         return self.get_isolation_level(dbapi_conn)
 
     def on_connect(self) -> Any:
-        """The server has the functions that SQLAlchemy adds to `sqlite3`: REGEXP and floor()."""
-        return None
+        """SQLAlchemy adds floor() to `sqlite3`, which the server has, and Python's REGEXP."""
+
+        def adopt(dbapi_connection: Any) -> None:
+            session = self._own(dbapi_connection)._open_session()
+            session.has_python_patterns = session.is_managed = True
+
+        return adopt
 
     def do_execute(self, cursor: Any, statement: str, parameters: Any, context: Any = None) -> None:
         with self._around(cursor, statement, context) as sql:

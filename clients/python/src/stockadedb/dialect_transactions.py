@@ -21,8 +21,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from .session import Session, foreign_keys_value, is_begin
+from .session import Session
 from .statement import Statement
+from .transaction import foreign_keys_value, is_begin
 
 #: Before which statements a transaction begins, besides those for which `sqlite3` begins one.
 #: With "always", the URL has `begin_before_read`, so the program expects a transaction everywhere.

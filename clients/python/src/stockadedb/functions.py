@@ -5,15 +5,16 @@ The server fails SQL with a name that it lacks. SQL with a name that the server 
 here, because the server's own function would give other results than the program's.
 """
 
+import contextlib
 import re
 import sqlite3
 import warnings
 from collections.abc import Iterator
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from .errors import error_from
 from .session import Session
-from .statement import Statement
+from .statement import BEFORE_TABLE, Statement
 
 Kind = Literal["function", "collation"]
 
@@ -27,12 +28,13 @@ _KEYWORD_CALLS = {
     "LIKE": ANY_COUNT,
     "GLOB": 2,
     "MATCH": 2,
+    "REGEXP": 2,
     "CURRENT_DATE": 0,
     "CURRENT_TIME": 0,
     "CURRENT_TIMESTAMP": 0,
 }
-#: After these, a name with parentheses is a table with its columns.
-_BEFORE_TABLE = ("INTO", "TABLE", "VIEW", "EXISTS", "REFERENCES", ".")
+#: Patterns and texts that tell `re.search` from `re.match`, and from a search with flags.
+_SEARCHES = (("b", "abc"), ("B", "b"), ("^b", "a\nb"), ("a.b", "a\nb"), (r"\w", "é"))
 
 # These match the opcode and the operand P4 of a row of EXPLAIN.
 _CALL = re.compile(r"(?:Function|PureFunc|Agg\w+) (.+)\((-?\d+)\)")
@@ -63,7 +65,7 @@ class Registrations:
         #: Those that are meant to replace one of the server's own.
         self.overrides: set[Signature] = set()
 
-    def add(self, session: Session, signature: Signature) -> None:
+    def add(self, session: Session, signature: Signature, callback: object) -> None:
         """Raises what a query does. Only the first call of a process sends one."""
         kind, name, _ = signature
         # As in `sqlite3`, a name must be valid Unicode.
@@ -72,9 +74,13 @@ class Registrations:
             rows = session.read_outside_transaction(f"SELECT lower(name) FROM pragma_{kind}_list")
             _server_names[self._urls, kind] = {known for (known,) in rows}
         self._names.add((kind, name))
-        if (kind, name) == ("function", "regexp"):
+        if (kind, name) == ("function", "regexp") and not _differs_from_search(callback):
             # SQLite has none, so every program that uses the operator must register one.
-            message = "Python cannot run on the server, so SQL uses its own function regexp"
+            session.has_python_patterns = True
+            message = (
+                "Python cannot run on the server, so SQL uses its own function regexp, "
+                "which finds what re.search(pattern, text) does"
+            )
             warnings.warn(message, RuntimeWarning, stacklevel=4)
         elif name in _server_names[self._urls, kind]:
             self.overrides.add(signature)
@@ -100,6 +106,12 @@ class Registrations:
         missing = _MISSING.fullmatch(str(error))
         if missing and (missing[1], missing[2].lower()) in self._names:
             error.args = (f"{error} (it is registered, but Python cannot run on the server)",)
+
+
+def _differs_from_search(function: Any) -> bool:
+    with contextlib.suppress(Exception):
+        return any(bool(function(*pair)) != bool(re.search(*pair)) for pair in _SEARCHES)
+    return False
 
 
 def _uses_of(session: Session, statement: Statement) -> Iterator[Signature]:
@@ -152,7 +164,7 @@ def _uses_in_text(words: list[str]) -> Iterator[Signature]:
             count, end = _arguments_at(words, at + 1)
             following = words[end : end + 2]
             is_cte = following in (["AS", "("], ["AS", "NOT"], ["AS", "MATERIALIZED"])
-            if not (before in _BEFORE_TABLE or is_cte or (is_index and before == "ON")):
+            if not (before in BEFORE_TABLE or is_cte or (is_index and before == "ON")):
                 yield Signature("function", name, count)
 
 

@@ -95,6 +95,16 @@ class Pipeline(TypedDict):
     guard_replace: NotRequired[bool]
 
 
+#: A baton with this prefix continues no stream. It begins one with the counters of an earlier one.
+STATE_PREFIX = "s~"
+INITIAL_STATE = "initial"
+
+
+def continues_stream(pipeline: Pipeline) -> bool:
+    baton = pipeline["baton"]
+    return baton is not None and not baton.startswith(STATE_PREFIX)
+
+
 class Error(TypedDict):
     code: str
     message: str
@@ -141,3 +151,5 @@ class Outcome(TypedDict, total=False):
 class PipelineResponse(TypedDict):
     baton: str | None
     results: list[Outcome]
+    #: Of a stream that began from a state, and is not closed.
+    state: NotRequired[str]

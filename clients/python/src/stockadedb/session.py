@@ -1,16 +1,17 @@
 """Gives a series of requests the state of one SQLite connection: its transaction and its pragmas.
 
 The server keeps only an open transaction, which a *baton* names. Everything else is kept here and
-sent with each request, so that it survives a failover.
+sent with each request, so that it survives a failover. That includes the *state*, a text in which
+the server reports the values of `last_insert_rowid()` and `changes()`.
 """
 
 import contextlib
-import re
+import itertools
 import sqlite3
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
 from typing import Any
 
+from . import concurrent
 from .batches import Step, batches_of, chain, chain_response
 from .cluster import Cluster, Purpose
 from .errors import (
@@ -24,6 +25,8 @@ from .errors import (
 )
 from .process import process_identity
 from .protocol import (
+    INITIAL_STATE,
+    STATE_PREFIX,
     BatchResult,
     Error,
     Outcome,
@@ -33,63 +36,17 @@ from .protocol import (
     Stmt,
     StmtResult,
 )
+from .regexp_calls import with_re2_patterns
 from .statement import Statement
+from .transaction import BEGIN, END, SAVEPOINT, SETTING, Kind, Transaction, foreign_keys_value
 
 #: If a rollback takes longer, the leader ends the transaction by itself.
 _ROLLBACK_SECONDS_MAX = 5
 
 _CLOSE: Request = {"type": "close"}
+_MODE: Request = {"type": "get_autocommit"}
 _CODES_WITHOUT_EFFECT = ("SQLITE_AUTH", "SQLITE_BUSY", "SQLITE_ERROR")
 _READ_VERBS = ("SELECT", "VALUES", "EXPLAIN")
-
-# These match the words of a statement, with one space between them.
-_BEGIN = re.compile(r"BEGIN( DEFERRED| IMMEDIATE| EXCLUSIVE)?( TRANSACTION)?( READONLY)?")
-_END = re.compile(r"(COMMIT|END|ROLLBACK)(?: TRANSACTION)?")
-_SAVEPOINT = re.compile(
-    r"(SAVEPOINT|RELEASE|ROLLBACK)(?:(?: TRANSACTION)? TO)?(?: SAVEPOINT)? ['\"`\[]?(.+?)['\"`\]]?"
-)
-_SETTING = re.compile(
-    r"PRAGMA (?:\S+ \. )?['\"`\[]?"
-    r"(FOREIGN_KEYS|DEFER_FOREIGN_KEYS|RECURSIVE_TRIGGERS|LEGACY_ALTER_TABLE)['\"`\]]? [=(] .+"
-)
-
-
-@dataclass
-class _Transaction:
-    #: It is sent with the first statement, so that no other write waits for a round trip.
-    begin: str
-    #: None until the server has opened the transaction.
-    baton: str | None = None
-    #: The process that has sent BEGIN. If a fork committed with its copy of the baton, this process
-    #: would hear that nothing was committed.
-    owner: object = None
-    #: Outermost first. After BEGIN the first is None, so that no RELEASE commits.
-    savepoints: list[str | None] = field(default_factory=list)
-    has_written: bool = False
-    #: Set if the transaction has ended on the server. Each statement raises it until the rollback,
-    #: because the rest of the transaction must not commit without its beginning.
-    failure: sqlite3.Error | None = None
-    notes: dict[str, Any] = field(default_factory=dict)
-
-
-def is_control(statement: Statement) -> bool:
-    """Whether a statement must go to `Session.control` instead of `Session.run`."""
-    verbs = ("BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE")
-    return statement.verb in verbs or (
-        statement.verb == "PRAGMA" and _SETTING.fullmatch(" ".join(statement.words)) is not None
-    )
-
-
-def is_begin(statement: Statement) -> bool:
-    return statement.verb == "BEGIN" and _BEGIN.fullmatch(" ".join(statement.words)) is not None
-
-
-def foreign_keys_value(statement: Statement) -> bool | None:
-    """What a `PRAGMA foreign_keys` sets, by SQLite's rules. None for any other statement."""
-    setting = statement.verb == "PRAGMA" and _SETTING.fullmatch(" ".join(statement.words))
-    if not setting or setting[1] != "FOREIGN_KEYS":
-        return None
-    return re.search(r" [=(] (\+ )?['\"`\[]?((ON|YES|TRUE)\b|0*[1-9])", setting[0]) is not None
 
 
 class Session:
@@ -100,18 +57,29 @@ class Session:
         self.last_rowid = 0
         #: How many requests have committed something, or may have.
         self.commit_count = 0
+        #: Whether REGEXP has the meaning of `re.search`, instead of RE2's.
+        self.has_python_patterns = False
+        #: Whether its transactions belong to a library that must hear of their rollback.
+        self.is_managed = False
+        #: Each is called with every statement before it runs, other than those of `control`.
+        self.observers: list[Callable[[Statement], None]] = []
+        self._state = INITIAL_STATE
         self._cluster = cluster
         self._timeout = timeout
         are_keys_on = foreign_keys is None or foreign_keys
         self._pragmas = {} if are_keys_on else {"FOREIGN_KEYS": "PRAGMA foreign_keys=OFF"}
         #: A program for `sqlite3` does not expect a REPLACE to cascade, unless it asks for keys.
         self._guards_replace = foreign_keys is None
-        self._transaction: _Transaction | None = None
+        self._transaction: Transaction | None = None
         self._is_closed = False
 
     @property
     def in_transaction(self) -> bool:
         return self._transaction is not None
+
+    @property
+    def transaction(self) -> Transaction | None:
+        return self._transaction
 
     @property
     def has_savepoint(self) -> bool:
@@ -135,7 +103,7 @@ class Session:
         step: Stmt = {**statement.bind_nulls(), "sql": f"EXPLAIN {statement.text}"}
         transaction = self._transaction
         try:
-            if transaction is not None and (transaction.baton or transaction.failure):
+            if transaction is not None and transaction.is_sent:
                 return list(self._run_in_transaction(transaction, [step])[0]["rows"])
             response = self._call("read", None, [*chain([step]), _CLOSE])
             return list(self._results_of(response["results"][0])[0]["rows"])
@@ -150,14 +118,17 @@ class Session:
         result, _ = self._call("read", None, [*chain([{"sql": sql}]), _CLOSE])["results"]
         return _results_in(result)[0]["rows"]
 
-    def begin(self, sql: str = "BEGIN") -> None:
-        self._transaction = _Transaction(sql, savepoints=[None])
+    def begin(self, sql: str = "BEGIN", kind: Kind = "plain") -> None:
+        self._transaction = Transaction(sql, kind, savepoints=[None])
+        if kind != "standing":
+            concurrent.note_begin(self, self._transaction)
 
     def commit(self) -> None:
         transaction = self._transaction
-        if transaction is not None and (transaction.baton or transaction.failure):
-            self._continue(transaction, "commit", [_execute("COMMIT"), _CLOSE])
-            self.commit_count += 1
+        if transaction is not None and transaction.is_sent:
+            with self._noting_write(transaction.has_written and not transaction.failure):
+                self._continue(transaction, "commit", [_execute("COMMIT"), _CLOSE])
+                self.commit_count += 1
         self._end()
 
     def rollback(self) -> None:
@@ -180,45 +151,49 @@ class Session:
     def control(self, statement: Statement) -> None:
         """Runs transaction control, or a pragma that sets the state of the connection."""
         words = " ".join(statement.words)
-        if setting := _SETTING.fullmatch(words):
+        if setting := SETTING.fullmatch(words):
             self._set_pragma(setting[1], statement)
-        elif _BEGIN.fullmatch(words):
-            if self.in_transaction:
+        elif BEGIN.fullmatch(words):
+            if self._transaction is None:
+                self.begin(words)
+            elif self._transaction.is_only_for_reads:
+                self._transaction.kind = "plain"
+            else:
                 raise _sql_error("cannot start a transaction within a transaction")
-            self.begin(words)
-        elif end := _END.fullmatch(words):
+        elif end := END.fullmatch(words):
             action = "rollback" if end[1] == "ROLLBACK" else "commit"
             if not self.in_transaction:
                 raise _sql_error(f"cannot {action} - no transaction is active")
             (self.rollback if action == "rollback" else self.commit)()
-        elif (savepoint := _SAVEPOINT.fullmatch(words)) and self._is_savepoint(statement):
+        elif (savepoint := SAVEPOINT.fullmatch(words)) and self._is_savepoint(statement):
             self._run_savepoint(savepoint[1], savepoint[2], statement)
         else:
             raise _sql_error(f"syntax error in {statement.verb}")
 
     def run(self, steps: list[Step]) -> list[StmtResult]:
         """Runs bound statements in one request, up to the first error. Returns their results."""
-        transaction = self._transaction
-        has_written = transaction is not None and transaction.has_written
-        for statement, _ in steps:
-            if not has_written and statement.reads_counters:
-                raise sqlite3.NotSupportedError(
-                    "last_insert_rowid() and changes() work only after a write of the same "
-                    "transaction; use the cursor's lastrowid and rowcount"
-                )
-            has_written |= statement.changes_rows
-        bound = [step for _, step in steps]
-        if transaction is not None:
-            transaction.has_written = has_written
+        bound = [
+            with_re2_patterns(*step) if self.has_python_patterns else step[1] for step in steps
+        ]
+        for observer, (statement, _) in itertools.product(self.observers, steps):
+            observer(statement)
+        transaction, may_write = self._transaction, any(one.may_write for one, _ in steps)
+        if transaction is not None and (may_write or not _waits_for_write(transaction)):
+            transaction.has_written |= may_write
             return self._run_in_transaction(transaction, bound)
         is_read = all(statement.verb in _READ_VERBS for statement, _ in steps)
-        requests = [*chain([*self._pragma_steps(), *bound]), _CLOSE]
-        response = self._call("read" if is_read else "write", None, requests)
-        self.commit_count += _may_have_written(steps, chain_response(response["results"]))
-        self._end()
+        # A closed stream reports no state. The server keeps nothing of one that stays open.
+        ending = [] if any(statement.is_dml for statement, _ in steps) else [_CLOSE]
+        requests = [*chain([*self._pragma_steps(), *bound]), *ending]
+        with self._noting_write(may_write):
+            response = self._call("read" if is_read else "write", None, requests)
+            self.commit_count += _may_have_written(steps, chain_response(response["results"]))
+        if transaction is None:
+            self._end()
         try:
             return self._results_of(chain_response(response["results"]))[-len(bound) :]
         except ResultLostError as error:
+            self._state = INITIAL_STATE
             # The error has skipped the later statements, which an earlier attempt may have run.
             raise (error if len(bound) == 1 else outcome_unknown(error)) from None
 
@@ -245,22 +220,15 @@ class Session:
         _check_baton(self._transaction)
         return "error" not in result
 
-    def _run_in_transaction(self, transaction: _Transaction, steps: list[Stmt]) -> list[StmtResult]:
-        mode: Request = {"type": "get_autocommit"}
-        is_open = bool(transaction.baton or transaction.failure)
-        if is_open:
-            responses = self._continue(transaction, "step", [*chain(steps), mode])
-            batch, state = chain_response(responses), responses[-1]
+    def _run_in_transaction(self, transaction: Transaction, steps: list[Stmt]) -> list[StmtResult]:
+        if transaction.kind == "standing" and not transaction.is_sent:
+            concurrent.note_begin(self, transaction)
+        concurrent.note_statement(transaction)
+        if is_open := transaction.is_sent:
+            responses = self._continue(transaction, "step", [*chain(steps), _MODE])
         else:
-            opening: list[Stmt] = [*self._pragma_steps(), {"sql": transaction.begin}]
-            response = self._call("begin", None, [*chain(opening + steps), mode])
-            batch, state = chain_response(response["results"]), response["results"][-1]
-            # BEGIN has a result if it has succeeded.
-            is_open = "error" not in batch and bool(
-                _batch_of(batch)["step_results"][len(opening) - 1]
-            )
-            transaction.baton = response["baton"] if is_open else None
-            transaction.owner = process_identity()
+            responses, is_open = self._open(transaction, concurrent.begin_sql(transaction), steps)
+        batch, state = chain_response(responses), responses[-1]
         try:
             results = self._results_of(batch)[-len(steps) :]
         except sqlite3.Error as error:
@@ -275,8 +243,25 @@ class Session:
         _check_baton(transaction)
         return results
 
+    def _open(
+        self, transaction: Transaction, begin: str, steps: list[Stmt]
+    ) -> tuple[list[Outcome], bool]:
+        """Sends BEGIN with the first statements. Also returns whether it has succeeded."""
+        pragmas = self._pragma_steps()
+        statements: list[Stmt] = [*pragmas, {"sql": begin}, *transaction.unsent_savepoints, *steps]
+        response = self._call("begin", None, [*chain(statements), _MODE])
+        batch = chain_response(response["results"])
+        is_open = "error" not in batch and bool(_batch_of(batch)["step_results"][len(pragmas)])
+        refusal = batch.get("error") or _batch_of(batch)["step_errors"][len(pragmas)]
+        if begin != transaction.begin and refusal and refusal["code"] == "SQLITE_ERROR":
+            # To a node of 2.0, BEGIN CONCURRENT is a syntax error.
+            return self._open(transaction, transaction.begin, steps)
+        transaction.baton = response["baton"] if is_open else None
+        transaction.owner = process_identity()
+        return response["results"], is_open
+
     def _continue(
-        self, transaction: _Transaction, purpose: Purpose, requests: list[Request]
+        self, transaction: Transaction, purpose: Purpose, requests: list[Request]
     ) -> list[Outcome]:
         """Sends a request of an open transaction, which is lost unless that succeeds."""
         if transaction.owner != process_identity():
@@ -309,21 +294,28 @@ class Session:
         self, purpose: Purpose, baton: str | None, requests: list[Request]
     ) -> PipelineResponse:
         pipeline: Pipeline = {
-            "baton": baton,
+            "baton": baton or STATE_PREFIX + self._state,
             "requests": requests,
             "guard_replace": self._guards_replace,
         }
         try:
-            return self._cluster.call(purpose, pipeline, self._timeout)
+            response = self._cluster.call(purpose, pipeline, self._timeout)
         except OutcomeUnknownError:
             self.commit_count += 1
+            # The server refuses counters that have no value, where the old ones could be wrong.
+            self._state = INITIAL_STATE
             raise
+        self._state = response.get("state", self._state)
+        return response
 
     def _results_of(self, response: Outcome) -> list[StmtResult]:
         """Also notes the last rowid of the steps before an error."""
         for result in filter(None, _batch_of(response)["step_results"]):
             self.last_rowid = int(result["last_insert_rowid"] or self.last_rowid)
         return _results_in(response)
+
+    def _noting_write(self, may_write: bool) -> contextlib.AbstractContextManager[None]:
+        return concurrent.noting_write(self) if may_write else contextlib.nullcontext()
 
     def _end(self) -> None:
         self._transaction = None
@@ -340,7 +332,10 @@ class Session:
             [batch] = chain([statement.bind(), {"sql": "SELECT 1"}])
             self._results_of(self._call("read", None, [batch, _CLOSE])["results"][0])
         elif name == "FOREIGN_KEYS":
-            # As in SQLite, this one does nothing inside a transaction.
+            # As in SQLite, this one does nothing inside a transaction. The server refuses it where
+            # the program would lose child rows to keys that it has not asked for.
+            if self._guards_replace:
+                self._run_in_transaction(self._transaction, [statement.bind()])
             return
         else:
             self._run_in_transaction(self._transaction, [statement.bind()])
@@ -352,10 +347,15 @@ class Session:
 
     def _run_savepoint(self, verb: str, name: str, statement: Statement) -> None:
         """As in SQLite, SAVEPOINT outside a transaction begins one, and its RELEASE commits."""
-        transaction = self._transaction or _Transaction("BEGIN")
+        transaction = self._transaction or Transaction("BEGIN")
         savepoints = transaction.savepoints
         if verb == "SAVEPOINT":
-            self._run_in_transaction(transaction, [statement.bind()])
+            if self._transaction is None:
+                concurrent.note_begin(self, transaction)
+            if _waits_for_write(transaction):
+                transaction.unsent_savepoints.append(statement.bind())
+            else:
+                self._run_in_transaction(transaction, [statement.bind()])
             savepoints.append(name)
             self._transaction = transaction
             return
@@ -365,9 +365,16 @@ class Session:
         if verb == "RELEASE" and position == 0:
             self.commit()
             return
-        self._run_in_transaction(transaction, [statement.bind()])
+        if transaction.is_sent:
+            self._run_in_transaction(transaction, [statement.bind()])
         # Both end all later savepoints, but ROLLBACK TO keeps the one that it names.
         del savepoints[position if verb == "RELEASE" else position + 1 :]
+        del transaction.unsent_savepoints[len(savepoints) - 1 :]
+
+
+def _waits_for_write(transaction: Transaction) -> bool:
+    """Within `concurrently`, a transaction begins before its first read."""
+    return transaction.kind == "late" and not (transaction.is_sent or concurrent.active_runs())
 
 
 def _may_have_written(steps: list[Step], response: Outcome) -> bool:
@@ -386,7 +393,7 @@ def _may_have_written(steps: list[Step], response: Outcome) -> bool:
     )
 
 
-def _check_baton(transaction: _Transaction) -> None:
+def _check_baton(transaction: Transaction) -> None:
     """Fails a transaction that was open, if the last response has not continued its stream.
 
     A node drops a stream when a proxy half-closes the connection. On a new stream, the rest of the

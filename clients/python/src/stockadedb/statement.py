@@ -21,7 +21,8 @@ TOKEN = re.compile(
 )
 _DML_VERBS = ("INSERT", "REPLACE", "UPDATE", "DELETE")
 _STORED_PRAGMAS = ("USER_VERSION", "APPLICATION_ID")
-_COUNTERS = {"LAST_INSERT_ROWID", "CHANGES", "TOTAL_CHANGES"}
+#: After these, a name with parentheses is a table with its columns.
+BEFORE_TABLE = ("INTO", "TABLE", "VIEW", "EXISTS", "REFERENCES", ".")
 
 
 def split_script(script: str) -> Iterator[str]:
@@ -53,7 +54,7 @@ class Statement:
         self.text = text
         self.words = [token.upper() for token in tokens if token != ";"]
         self.verb = self.words[0] if self.words else ""
-        self._parameters = _parameters_among(tokens)
+        self._parameters, self._positions = _parameters_among(tokens)
 
     @property
     def changes_rows(self) -> bool:
@@ -71,6 +72,10 @@ class Statement:
             if word == ")" and depth == 0 and following not in (",", "AS"):
                 return following in _DML_VERBS
         return False
+
+    @property
+    def is_query(self) -> bool:
+        return self.verb in ("SELECT", "VALUES", "WITH") and not self.is_dml
 
     @property
     def is_ddl(self) -> bool:
@@ -93,14 +98,6 @@ class Statement:
             return is_stored and ("=" in self.words or "(" in self.words)
         return self.is_dml or self.verb not in ("SELECT", "VALUES", "EXPLAIN", "WITH")
 
-    @property
-    def reads_counters(self) -> bool:
-        """Whether it calls a function such as `last_insert_rowid()`, other than in a trigger."""
-        calls = zip(self.words, self.words[1:], self.words[2:], strict=False)
-        return self.verb != "CREATE" and any(
-            name in _COUNTERS and left + right == "()" for name, left, right in calls
-        )
-
     def bind(self, parameters: Parameters = ()) -> Stmt:
         """Raises what `sqlite3` does for bad parameters."""
         if isinstance(parameters, Mapping):
@@ -119,6 +116,11 @@ class Statement:
             )
         return {"sql": self.text, "args": [_encode(value) for value in values]}
 
+    def values_of_tokens(self, bound: Stmt) -> Iterator[Value]:
+        """The value of each parameter in the text. In a script, they are NULL."""
+        arguments = bound.get("args") or self.bind_nulls()["args"]
+        return (arguments[position] for position in self._positions)
+
     def bind_nulls(self) -> Stmt:
         return self.bind([None] * len(self._parameters))
 
@@ -135,20 +137,32 @@ def _words_of(text: str) -> list[str]:
     return [token for token in TOKEN.findall(text) if token not in ("", ";")]
 
 
-def _parameters_among(tokens: list[str]) -> list[str]:
-    """The name of each parameter, in SQLite's order. One without a name is "?"."""
+def is_parameter(token: str) -> bool:
+    return token.startswith("?") or (len(token) > 1 and token[0] in ":@$")
+
+
+def _parameters_among(tokens: list[str]) -> tuple[list[str], list[int]]:
+    """The name of each parameter, in SQLite's order, and the position there of each use.
+
+    One without a name is "?".
+    """
     names: list[str] = []
-    seen: set[str] = set()
+    positions: list[int] = []
+    seen: dict[str, int] = {}
     for token in tokens:
+        if token[0] not in "?:@$" or not is_parameter(token):
+            continue
         if token[0] == "?" and token != "?":
             number = min(int(token[1:]), 32_767)
             names += ["?"] * (number - len(names))
             if number > 0:
                 names[number - 1] = token
-        elif token == "?" or (token[0] in ":@$" and token[1:] and token not in seen):
+            seen[token] = number - 1
+        elif token == "?" or token not in seen:
+            seen[token] = len(names)
             names.append(token)
-            seen.add(token)
-    return names
+        positions.append(seen[token])
+    return names, positions
 
 
 def _named_value(name: str, parameters: Mapping[str, Any]) -> Any:

@@ -14,14 +14,16 @@ from django.utils.asyncio import async_unsafe
 import stockadedb
 
 from ..errors import ends_transaction, partly_applied
+from ..session import Session
 from .client import DatabaseClient
 from .creation import IS_LOCAL, DatabaseCreation
 from .cursors import ClusterCursor, LocalCursor
 from .features import DatabaseFeatures
-from .operations import DatabaseOperations
+from .isolation import LockingOperations, check_isolation_level, is_read_committed
 from .pool import PooledConnection
+from .schema import DatabaseSchemaEditor
 
-_OPTIONS = ("urls", "token", "token_file", "ca", "cert", "key", "timeout")
+_OPTIONS = ("urls", "token", "token_file", "ca", "cert", "key", "timeout", "isolation_level")
 
 
 class DatabaseWrapper(base.DatabaseWrapper):
@@ -31,7 +33,8 @@ class DatabaseWrapper(base.DatabaseWrapper):
     client_class = DatabaseClient
     creation_class = DatabaseCreation
     features_class = DatabaseFeatures
-    ops_class = DatabaseOperations
+    ops_class = LockingOperations
+    SchemaEditorClass = DatabaseSchemaEditor
     transaction_mode = None
     connection: Any
 
@@ -39,6 +42,12 @@ class DatabaseWrapper(base.DatabaseWrapper):
     def is_local(self) -> bool:
         """Whether the runner of tests has replaced the cluster with a database of `sqlite3`."""
         return IS_LOCAL in self.settings_dict
+
+    @property
+    def session(self) -> Session | None:
+        """None without an open connection to the cluster."""
+        is_open = isinstance(self.connection, stockadedb.Connection)
+        return self.connection._session if is_open else None
 
     @property
     def Database(self) -> Any:
@@ -59,7 +68,8 @@ class DatabaseWrapper(base.DatabaseWrapper):
                 f"have only {', '.join(_OPTIONS)}{unknown}. "
                 "HOST, PORT, USER and PASSWORD must be empty"
             )
-        return options
+        check_isolation_level(options)
+        return {name: value for name, value in options.items() if name != "isolation_level"}
 
     @async_unsafe
     def get_new_connection(self, conn_params: Any) -> Any:
@@ -83,6 +93,22 @@ class DatabaseWrapper(base.DatabaseWrapper):
 
     def create_cursor(self, name: str | None = None) -> Any:
         return self.connection.cursor(LocalCursor if self.is_local else ClusterCursor)
+
+    def _start_transaction_under_autocommit(self) -> None:
+        super()._start_transaction_under_autocommit()
+        # A package that sets `transaction_mode` relies on a lock from the first statement on.
+        is_late = self.transaction_mode is None and is_read_committed(self.settings_dict["OPTIONS"])
+        if is_late and (session := self.session) and session.transaction:
+            session.transaction.kind = "late"
+
+    def take_writer_with_next_statement(self) -> None:
+        """Outside a transaction it does nothing, like `select_for_update` on SQLite."""
+        if (session := self.session) is None:
+            return
+        if session.transaction is not None:
+            session.transaction.kind = "plain"
+        elif not self.autocommit:
+            session.begin()
 
     def _savepoint_rollback(self, sid: str) -> None:
         with _loss_postponed():
@@ -123,10 +149,13 @@ def check_atomic_requests(**_: object) -> Iterable[Any]:
         checks.Warning(
             f"DATABASES[{alias!r}] has ATOMIC_REQUESTS, so each request that uses it makes all "
             "other writes and requests wait, even if it only reads.",
-            hint="Use transaction.atomic() around the writes that belong together.",
+            hint='Set "isolation_level": "read committed" in OPTIONS, so that a request waits for '
+            "the writer only at its first write or select_for_update(). For a view that is safe to "
+            "run twice, use non_atomic_requests, and stockadedb.concurrently around its atomic().",
             id="stockadedb.W001",
         )
         for alias in connections
         if connections.settings[alias]["ATOMIC_REQUESTS"]
         and isinstance(connections[alias], DatabaseWrapper)
+        and not is_read_committed(connections.settings[alias]["OPTIONS"])
     ]

@@ -69,6 +69,6 @@ class DatabaseSchemaEditor(schema.DatabaseSchemaEditor):
 
 def _raise_if_too_large(error: BaseException, transaction: Transaction | None) -> None:
     """The migration's code may have caught the loss of its transaction, and then failed."""
-    for cause in error.__cause__, transaction and transaction.failure:
+    for cause in error.__cause__, transaction.failure if transaction else None:
         if getattr(cause, "sqlite_errorname", "") == "TRANSACTION_TOO_LARGE":
             raise OperationalError(f"{cause}. {_SIZE_ADVICE}") from cause

@@ -20,6 +20,15 @@ export const writtenAfter = (before: Written, verb: string): Written => {
 export const mayCallCounters = (text: string): boolean =>
   /(?:last_insert_rowid|changes)["`\]]?\s*(?:\(|\/\*|--)/i.test(text);
 
+/** Precedes the value that a stream has written into a call. See http/hrana/counters.ts. */
+export const streamMarker = '/*stream*/';
+
+/** Which counters a text brings along from its stream. */
+export const carriedIn = (text: string): Written => {
+  if (text.includes(`iif(${streamMarker}last_insert_rowid()`)) return 'insert';
+  return text.includes(`iif(${streamMarker}`) ? 'change' : 'none';
+};
+
 /** A call without a value. */
 export interface UnsetCounter {
   /** The position of its text. */

@@ -78,6 +78,12 @@ const violationCode = 787;
 const checksKey = ({ opcode, p1 }: Instruction): boolean =>
   opcode === 'FkCounter' || (opcode === 'Halt' && p1 === violationCode);
 
+/** OE_Abort, the conflict action with which SQLite undoes one statement. */
+const abortAction = 2;
+
+const aborts = ({ opcode, p1, p2 }: Instruction): boolean =>
+  opcode === 'Halt' && p1 !== 0 && p2 === abortAction;
+
 const triggerCalls = (program: readonly Instruction[]): number =>
   program.filter(({ opcode }) => opcode === 'Program').length;
 
@@ -157,6 +163,16 @@ export class ForeignKeys {
         return scanned;
       }),
     );
+  }
+
+  /**
+   * Whether a write that has violated a key may have kept its changes. Within a transaction, SQLite
+   * can undo only a statement that it expected to fail, and it trusts CASCADE and SET NULL to leave
+   * no orphan. They do leave one if a trigger skips a child row, for example.
+   */
+  mayHaveKeptChanges(parsed: ParsedStatement): boolean {
+    const program = this.#counters.preserve(() => runInternal(() => explain(this.#engine, parsed)));
+    return triggerCalls(program) > 0 && !program.some(aborts);
   }
 
   /** Whether enforcement could change what the statement does. It errs towards true. */

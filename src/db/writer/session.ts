@@ -23,6 +23,7 @@ import type { RequestStatus } from './idempotency.ts';
 import { foreignKeyError, KeyChecker, keysConflict } from './key-checker.ts';
 import { isRead, type ParsedCommand, type SingleStatement } from './parsed-command.ts';
 import { type Level, SavepointStack } from './savepoint-stack.ts';
+import { SessionCounters } from './session-counters.ts';
 import type { StatementOutcome, StatementRunner } from './statement-runner.ts';
 import type { TransactionControl } from './transactions.ts';
 
@@ -163,6 +164,7 @@ export class Session {
   readonly #isInteractive: boolean;
   readonly #savepoints: SavepointStack;
   readonly #keyChecker: KeyChecker;
+  readonly #counters: SessionCounters;
   readonly #keptWrites: KeptWrite[] | undefined;
   #returnsRows = false;
   #schemaChanged = false;
@@ -185,6 +187,7 @@ export class Session {
     this.#transactions = transactions;
     this.#options = options;
     runner.startSession(options.isReplay);
+    this.#counters = new SessionCounters(runner.counters);
     const { interactive, transaction, foreignKeys } = options.command;
     this.#isInteractive = interactive !== undefined;
     this.#keyChecker = new KeyChecker(runner, {
@@ -274,6 +277,7 @@ export class Session {
       const outcome = this.#runStatement(single, render);
       if (outcome === keysConflict) return { ending: keysConflict, texts, failure };
       addOutcome(cost, outcome);
+      if (!this.#options.isReplay) this.#counters.note(single.parsed, outcome);
       this.#returnsRows ||= isRead(single) || single.parsed?.returning === true;
       this.chain.record(outcome.code, outcome.rowsAffected, outcome.lastInsertId);
       if (single.parsed?.access === 'write') this.#runner.totalChanges += outcome.rowsAffected;
@@ -386,12 +390,26 @@ export class Session {
   /** Records a failure that other nodes cannot, or need not, find by running the statement. */
   #maybeRecord(
     single: SingleStatement,
-    { code, unprepared }: StatementOutcome,
+    { code, unprepared, isUndoneByLeader }: StatementOutcome,
     message: string,
   ): void {
     const { failures } = this.#options;
-    if (!this.#transactions.open || isRead(single)) failures.set(single.number, { code, message });
+    if (isUndoneByLeader === true) this.#recordUndone(single, { code, message });
+    else if (!this.#transactions.open || isRead(single))
+      failures.set(single.number, { code, message });
     else if (unprepared) failures.set(single.number, { code, message, unprepared });
+  }
+
+  /**
+   * Makes the other nodes skip a write that the leader has undone. If having run it could still
+   * show, the leader's transaction is rolled back, and its next attempt skips the write too.
+   */
+  #recordUndone({ number }: SingleStatement, error: SqlError): void {
+    // Any other kind of recorded failure would end the request's own transaction.
+    const unprepared = !this.#isInteractive && this.#savepoints.hasUserLevels;
+    this.#options.failures.set(number, unprepared ? { ...error, unprepared } : error);
+    // Running it has reset changes(), reloaded a changed schema, and added to the digest of rows.
+    if (unprepared || this.#schemaTouched || this.#runner.rows.isOn) this.#transactions.rollback();
   }
 
   /** Returns the error for which the transaction was rolled back, if it was. */
@@ -414,8 +432,7 @@ export class Session {
     if (parsed === undefined || (single.cached.refusal ?? parsed.refusal) !== undefined) {
       return this.#runner.run(single, render);
     }
-    const recorded =
-      this.#options.failures.get(single.number) ?? this.#refuseKeyActions(single, parsed);
+    const recorded = this.#options.failures.get(single.number) ?? this.#refuse(single, parsed);
     let outcome: StatementOutcome | typeof keysConflict;
     if (isRead(single)) {
       const isSkipped = this.#options.isReplay || recorded !== undefined;
@@ -440,16 +457,18 @@ export class Session {
   }
 
   /** Records the refusal as a statement that cannot be prepared, which every node skips. */
-  #refuseKeyActions({ number }: SingleStatement, parsed: ParsedStatement): Failure | undefined {
-    const error = this.#keyChecker.refuseKeyActions(parsed);
+  #refuse(single: SingleStatement, parsed: ParsedStatement): Failure | undefined {
+    const error = this.#keyChecker.refuseKeyActions(parsed) ?? this.#counters.refuse(single);
     if (error === undefined) return undefined;
     const failure = { ...error, message: truncateMessage(error.message, 1), unprepared: true };
-    this.#options.failures.set(number, failure);
+    this.#options.failures.set(single.number, failure);
     return failure;
   }
 
   #runRead(single: SingleStatement, render: number): StatementOutcome {
     const runner = this.#runner;
+    const refusal = this.#counters.refuse(single);
+    if (refusal !== undefined) return runner.report(render, refusal, true);
     if (single.parsed?.explained === true) {
       // EXPLAIN of a write sets changes().
       return runner.counters.preserve(() => runner.run(single, render));
@@ -579,7 +598,9 @@ export class Session {
   #saveState(): () => void {
     const schemaChanged = this.#schemaChanged;
     const writeCount = this.#keptWrites?.length ?? 0;
+    const { storedRowid } = this.#counters;
     return () => {
+      this.#counters.storedRowid = storedRowid;
       this.#keptWrites?.splice(writeCount);
       this.#schemaChanged = schemaChanged;
       this.#runner.afterRollback(this.#schemaTouched);

@@ -67,6 +67,8 @@ export interface StatementOutcome {
   readonly message?: string;
   /** It failed without a trace, as when SQLite cannot prepare it. Other nodes skip it. */
   readonly unprepared?: boolean;
+  /** It failed, and was undone here although a replay would keep a part. Other nodes skip it. */
+  readonly isUndoneByLeader?: boolean;
   /** It succeeded, but its rows exceed a limit. `text` is an error. */
   readonly hasDroppedRows?: boolean;
   readonly rowsAffected: number;
@@ -461,11 +463,19 @@ export class StatementRunner {
       rowidFailure ?? flushError ?? (checksSegments ? this.#checkSegments?.() : undefined);
     const { code } = outcome;
     const keepChanges = this.#undoesFailed ? isHandledBySqlite(outcome) : code !== rowidsExhausted;
-    this.#transactions.statement.end(error === undefined && keepChanges);
+    const isUndoneByLeader = error === undefined && this.#mustUndoViolation(parsed, outcome);
+    this.#transactions.statement.end(error === undefined && keepChanges && !isUndoneByLeader);
     if (counters !== undefined && counters.changes !== this.counters.read().changes) {
       this.counters.set(counters);
     }
-    return error === undefined ? outcome : this.#failureOutcome(render, error.code, error.message);
+    if (error !== undefined) return this.#failureOutcome(render, error.code, error.message);
+    return isUndoneByLeader ? { ...outcome, isUndoneByLeader } : outcome;
+  }
+
+  /** No conflict clause keeps rows after a violated key. Old logs did, so a replay undoes none. */
+  #mustUndoViolation(parsed: ParsedStatement, { code }: StatementOutcome): boolean {
+    if (code !== 'SQLITE_CONSTRAINT_FOREIGNKEY' || this.#isReplay) return false;
+    return this.#undoesFailed && parsed.access === 'write' && this.keys.mayHaveKeptChanges(parsed);
   }
 
   #afterSchemaChange({ verb }: ParsedStatement, mark: number | undefined): void {
@@ -601,6 +611,7 @@ const plainInsertStart = /^\s*insert\s+into\s/i;
 /**
  * After a constraint error SQLite has undone the statement, or kept rows as `FAIL` requires. The
  * exceptions are wrong types: in a STRICT table, and in a vec0 table, which keeps half the row.
+ * For foreign keys, see `#mustUndoViolation`.
  */
 const isHandledBySqlite = ({ code, message = '' }: StatementOutcome): boolean =>
   code === '' ||

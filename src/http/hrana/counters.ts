@@ -4,7 +4,13 @@
 // it is authorized.
 
 import { Pace, type Sliced } from '#base/sliced.ts';
-import { headTokensMax, isDataHead, makesCalls, type Written } from '#db/sql/counter-calls.ts';
+import {
+  headTokensMax,
+  isDataHead,
+  makesCalls,
+  streamMarker,
+  type Written,
+} from '#db/sql/counter-calls.ts';
 import { itemsOfToken, nameOf, tokenFrom, tokensIn, tokensOf } from '#db/sql/tokenizer.ts';
 import { type ClassifiedSql, firstKeyword, joinStatements } from '#service/sql-text.ts';
 import { Failure } from './messages.ts';
@@ -106,9 +112,9 @@ const needsReplacement = (
 const replacementOf = (name: string, call: string, counters: StreamCounters): string => {
   // Once the connection has inserted a row, its own rowid is the later one.
   if (name === 'last_insert_rowid')
-    return `iif(/*stream*/last_insert_rowid(),${call},${counters.rowid})`;
-  if (name === 'total_changes') return `(/*stream*/${call}+${counters.total})`;
-  return `iif(/*stream*/0,${call},${counters.changes})`;
+    return `iif(${streamMarker}last_insert_rowid(),${call},${counters.rowid})`;
+  if (name === 'total_changes') return `(${streamMarker}${call}+${counters.total})`;
+  return `iif(${streamMarker}0,${call},${counters.changes})`;
 };
 
 /**

@@ -92,6 +92,14 @@ export const joinStatements = (parts: readonly ClassifiedSql[]): ClassifiedSql =
   parts,
 });
 
+/** Whether it begins or ends a transaction or a savepoint. */
+export const isTransactionControl = ({ kind }: ClassifiedSql): boolean =>
+  kind === 'begin' || kind === 'commit' || kind === 'rollback' || kind === 'savepoint';
+
+/** The value that a statement gives `PRAGMA foreign_keys`, if it does. */
+export const keysSetBy = (sql: ClassifiedSql | undefined): boolean | undefined =>
+  sql?.kind === 'setting' && sql.name === 'foreign_keys' ? sql.isOn : undefined;
+
 /** The first keyword of a statement, in upper case. */
 export const firstKeyword = ({ text }: ClassifiedSql): string =>
   keywordOf(text, tokenFrom(text, 0));

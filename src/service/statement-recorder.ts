@@ -52,6 +52,8 @@ const savepointName = /(?:(?:"[^"]*")+|(?:`[^`]*`)+|\[[^[\]]*\]|[^ ;]+)/.source;
 /** What ORMs vary between calls of one statement, and what replaces it, in this order. */
 const variations: readonly (readonly [RegExp, string])[] = [
   [/(?<![\w$"`[])(?:\?\d+|[:@$]\w+)/g, '?'],
+  // SQLite takes this name for a string, whatever the settings.
+  [/(?<=\bDEFAULT ?)(?:"[^"]*(?:"|$))+/gi, '?'],
   [/(?<=[(,=] ?)(?:(?:NULL|TRUE|FALSE)\b|-\?)/gi, '?'],
   [
     new RegExp(
@@ -71,22 +73,20 @@ const copyOf = (text: string): string => Buffer.from(text).toString();
 /** Which double-quoted tokens are replaced, because they may be values. */
 type HiddenQuotes = 'none' | 'all' | 'misquoted';
 
-/** Up to the first of these, a statement lists its tables and columns. */
-const startOfValues = /^(?:WHERE|VALUES|=)$/i;
-const precedesName = /^(?:\.|FROM|JOIN|BY|RETURNING)$/i;
-const followsName = /^(?:[.=<>!]+|IN|IS|LIKE)$/i;
+/** Matches the two words before a name that cannot be a value. */
+const precedesName = /(?:\.|\b(?:(?<!DISTINCT )FROM|JOIN|INTO|UPDATE|TABLE|SET|AS))$/i;
 
-/** Replaces the double-quoted tokens that stand where a value is usual. */
+/** Replaces each double-quoted token that stands where SQL allows a value. */
 const withoutMisquotedValues = (line: string): string => {
   const tokens = tokensOf(line);
   const words = tokens.map(({ start, end }) => line.slice(start, end));
-  const valuesAt = words.findIndex((word) => startOfValues.test(word));
-  if (valuesAt < 0) return line;
+  let isInColumnList = false;
   const parts = words.map((word, at) => {
     const gap = line.slice(tokens[at - 1]?.end ?? 0, tokens[at]?.start);
-    if (at < valuesAt || !word.startsWith('"')) return gap + word;
-    const isName = precedesName.test(words[at - 1] ?? '') || followsName.test(words[at + 1] ?? '');
-    return gap + (isName ? word : '?');
+    if (word === '(' && words[at - 2]?.toUpperCase() === 'INTO') isInColumnList = true;
+    else if (word === ')' || /^(?:SELECT|VALUES)$/i.test(word)) isInColumnList = false;
+    if (!word.startsWith('"') || isInColumnList || words[at + 1] === '.') return gap + word;
+    return gap + (precedesName.test(`${words[at - 2]} ${words[at - 1]}`) ? word : '?');
   });
   return parts.join('');
 };

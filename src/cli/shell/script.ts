@@ -6,6 +6,7 @@ import { openStream } from '#base/io/file-streams.ts';
 import { countBulk, keepYoungGenerationSmall } from '#base/io/garbage-collector.ts';
 import { atOnce } from '#base/sliced.ts';
 import { type DecodingFault, textOfStream } from '#base/text/decode.ts';
+import { headTokensMax, makesCalls } from '#db/sql/counter-calls.ts';
 import { hiddenLinesReason, hidesLines } from '#db/sql/line-ends.ts';
 import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 import { isTemporaryCreate } from '#db/sql/unused-state.ts';
@@ -124,8 +125,7 @@ const counterFunctionPattern = /^["`[]?(?:last_insert_rowid|(?:total_)?changes)[
 
 /** Whether a statement calls last_insert_rowid() or changes(), which depend on the one before. */
 export const usesPreviousStatement = (statement: string): boolean =>
-  // These only store the call, and do not make it now.
-  !/^CREATE\s+(?:TRIGGER|VIEW)\b/i.test(statement) && mentionsCounters(statement);
+  mentionsCounters(statement) && makesCalls(statement, tokensOf(statement, headTokensMax));
 
 /** Whether a statement has a call of last_insert_rowid(), changes() or total_changes(). */
 export const mentionsCounters = (statement: string): boolean => {

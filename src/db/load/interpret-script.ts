@@ -8,6 +8,7 @@ import { isPragmaOn, type Pragma } from '#db/sql/pragmas.ts';
 import { parseUserText } from '#db/sql/statement-text.ts';
 import { keywordOf } from '#db/sql/tokenizer.ts';
 import { type Control, controlFrom, followControl } from '#db/sql/transaction-levels.ts';
+import { ignoredKeysReason } from '#db/sql/unused-state.ts';
 import { scriptError } from '#protocol/load-errors.ts';
 import { leadingKeywords, leadingTokens, type ScriptStatement } from './read-script.ts';
 import { classifyStatement, type ScriptAction } from './scan-script.ts';
@@ -92,8 +93,6 @@ const innerSavepoint = '"stockade transaction"';
 
 const readVerb = /^(?:SELECT|VALUES|PRAGMA)$/;
 
-const ignoredKeysReason =
-  'SQLite ignores PRAGMA foreign_keys inside a transaction; move it outside, or remove it';
 const lateDeferralReason =
   'PRAGMA defer_foreign_keys was turned on before this transaction; turn it off after the transaction';
 

@@ -44,6 +44,10 @@ export const unusedSettings = (roles: readonly Role[]): readonly Pragma[] => {
   return [...latest.values()].filter(({ name }) => !used.has(name));
 };
 
+/** Why a script or a stream may not set `foreign_keys` where SQLite would ignore it. */
+export const ignoredKeysReason =
+  'SQLite ignores PRAGMA foreign_keys inside a transaction; move it outside, or remove it';
+
 /** `scope` is what ends. */
 export const unusedSettingRefusal = ({ name }: Pragma, scope: 'request' | 'stream'): Refusal =>
   changesResults(name)

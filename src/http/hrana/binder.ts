@@ -6,13 +6,15 @@ import type { Value } from '#protocol/command.ts';
 import {
   type BoundSql,
   type ClassifiedSql,
+  keysSetBy,
   noOperation,
   parameterNames,
   splitSql,
 } from '#service/sql-text.ts';
 import { type BoundStep, endsItsTransactionEarly, sqlOf } from './batch-plan.ts';
-import { disablesForeignKeys, refuseUnusedSetting } from './closing.ts';
+import { refuseAtClose } from './closing.ts';
 import type { DataClient } from './data-client.ts';
+import { refuseIgnoredKeysOff } from './keys-pragma.ts';
 import { type BatchStep, Failure, type HranaStatement, type SqlSource } from './messages.ts';
 import type { Stream } from './stream.ts';
 
@@ -77,14 +79,16 @@ export class Binder {
     if (endsItsTransactionEarly(steps)) return this.#client.counted(endedEarly, 'bad_request');
     // A denied `PRAGMA foreign_keys=OFF` fails the whole batch. If only its own step failed, a
     // migration would continue with foreign keys on, and its deletes would cascade.
-    const needsForeignKeysOff = steps.some((step) => disablesForeignKeys(sqlOf(step)));
-    const denial = needsForeignKeysOff ? this.#client.checkForeignKeysOff() : undefined;
+    const needsForeignKeysOff = steps.some((step) => keysSetBy(sqlOf(step)) === false);
+    const denial = needsForeignKeysOff
+      ? (this.#client.checkForeignKeysOff() ?? refuseIgnoredKeysOff(this.#stream, steps.map(sqlOf)))
+      : undefined;
     if (denial !== undefined) return denial;
     if (!closesNext) return steps;
     // Our Python client repeats its connection's pragmas before each statement, whatever that is.
     const last = sqlOf(steps.at(-1));
     const statements = last?.kind === 'read' ? [last] : steps.map(sqlOf);
-    return refuseUnusedSetting(this.#stream, this.#client, statements) ?? steps;
+    return refuseAtClose(this.#stream, this.#client, statements) ?? steps;
   }
 
   /** Returns the statements of a text, and counts them against the limits of the request. */

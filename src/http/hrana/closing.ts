@@ -1,11 +1,16 @@
 // Recognizes the requests that run differently because their stream ends with them.
 //
 // `closesNext` says that the client closes the stream after a request, with no SQL in between. A
-// script can then run as one write, and a pragma at the end of the request would have no effect.
+// script can then run as one write, and a pragma or BEGIN at its end would have no effect.
 
 import type { Sliced } from '#base/sliced.ts';
 import { isChange, type Role, unusedSettingRefusal, unusedSettings } from '#db/sql/unused-state.ts';
-import { type ClassifiedSql, splitSql } from '#service/sql-text.ts';
+import {
+  type ClassifiedSql,
+  isTransactionControl,
+  keysSetBy,
+  splitSql,
+} from '#service/sql-text.ts';
 import { initialPragmas } from './batons.ts';
 import type { DataClient } from './data-client.ts';
 import { Failure, type StreamRequest } from './messages.ts';
@@ -33,7 +38,10 @@ export function* dependsOnClose(request: StreamRequest): Sliced<boolean> {
   // COMMIT and ROLLBACK may follow the last statement of a batch.
   for (const { statement } of request.type === 'batch' ? request.steps.slice(-3) : [request]) {
     const text = String(statement.sql);
-    const [sql] = /pragma/i.test(text) ? yield* splitSql(text) : [];
+    // Drivers that begin a transaction ask for no rows, and so they are not delayed.
+    const mayBeLoneBegin = request.type === 'execute' && statement.wantRows && /begin/i.test(text);
+    const [sql] = mayBeLoneBegin || /pragma/i.test(text) ? yield* splitSql(text) : [];
+    if (mayBeLoneBegin && sql?.kind === 'begin') return true;
     if (sql?.sets !== undefined && isChange(sql.sets, initialPragmas)) return true;
   }
   return false;
@@ -64,13 +72,21 @@ const foreignKeysOffIneffective = new Failure(
   'PRAGMA foreign_keys=OFF ends with its stream, so later statements would still cascade deletes; use migrate(), executeMultiple() or executescript(), or drizzle-kit generate and migrate instead of push',
 );
 
+/** If it succeeded, the statements that were meant for its transaction would commit one by one. */
+const loneBegin = new Failure(
+  'SQLITE_AUTH',
+  'BEGIN ends with its stream, so later statements would commit one by one; use transaction() or batch()',
+);
+
 /** For the last statements of a stream. One that could not be bound is undefined. */
-export const refuseUnusedSetting = (
+export const refuseAtClose = (
   stream: Stream,
   client: DataClient,
   statements: readonly (ClassifiedSql | undefined)[],
 ): Failure | undefined => {
-  if (disablesForeignKeys(statements.at(-1))) return foreignKeysOffIneffective;
+  if (keysSetBy(statements.at(-1)) === false) return foreignKeysOffIneffective;
+  if (stream.isAutocommit && statements.findLast((sql) => !isSetting(sql))?.kind === 'begin')
+    return client.counted(loneBegin, 'statement_refused');
   if (!statements.some(isSetting)) return undefined;
   const pragma = unusedSettings(statements.map(roleOf)).find((one) =>
     stream.connection.wouldChange(one),
@@ -80,10 +96,7 @@ export const refuseUnusedSetting = (
   return client.counted(new Failure('SQLITE_AUTH', `${reason}; ${hint}`), 'statement_refused');
 };
 
-export const disablesForeignKeys = (sql: ClassifiedSql | undefined): boolean =>
-  sql?.kind === 'setting' && sql.name === 'foreign_keys' && sql.isOn === false;
-
 const isSetting = (sql: ClassifiedSql | undefined): boolean => sql?.sets !== undefined;
 
 const roleOf = (sql: ClassifiedSql | undefined): Role =>
-  sql?.sets ?? (/^(?:begin|commit|rollback|savepoint)$/.test(sql?.kind ?? '') ? 'control' : 'use');
+  sql?.sets ?? (sql && isTransactionControl(sql) ? 'control' : 'use');

@@ -49,6 +49,21 @@ export const failureOf = ({ code, message, applied }: WriteRefusal): Failure =>
     applied === 'yes' ? `${message}; the write was applied` : message,
   );
 
+/**
+ * The codes that do not tell a client that nothing was changed. After an error of SQL, the earlier
+ * statements of a script stay, as in SQLite.
+ */
+const allowsChanges = /^(?:SQLITE_(?!BUSY|AUTH)|OUTCOME_UNKNOWN|RESULT_LOST)/;
+
+/** The failure of a script or batch of which an earlier part is committed. */
+export const afterCommit = (failure: Failure): Failure =>
+  allowsChanges.test(failure.code)
+    ? failure
+    : new Failure(
+        'OUTCOME_UNKNOWN',
+        `Earlier statements of this call were committed, so check the data before you send it again (${failure.code}: ${failure.message})`,
+      );
+
 /** After too long a wait for the writer, the code is SQLITE_BUSY, which clients know to retry. */
 export const writeFailure = (refusal: WriteRefusal): Failure =>
   refusal.code === 'timeout' && refusal.applied === 'no' ? databaseLocked : failureOf(refusal);

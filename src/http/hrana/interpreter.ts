@@ -6,12 +6,14 @@
 import { unreachable } from '#base/invariant.ts';
 import { type Awaitable, andThen, inOrder } from '#base/io/awaitable.ts';
 import { bulkStepTarget } from '#protocol/bulk-step.ts';
-import { noOperation } from '#service/sql-text.ts';
+import { type ClassifiedSql, noOperation } from '#service/sql-text.ts';
 import { resultLostCode } from '#service/writes.ts';
 import { type BoundStep, holds, type Plan, planOf, type StepOutcome, sqlOf } from './batch-plan.ts';
 import { Binder, onlyStatementOf } from './binder.ts';
-import { closesNextIn, refuseUnusedSetting } from './closing.ts';
+import { closesNextIn, refuseAtClose } from './closing.ts';
 import type { DataClient } from './data-client.ts';
+import { afterCommit } from './failures.ts';
+import { refuseIgnoredKeysOff } from './keys-pragma.ts';
 import {
   type BatchStep,
   Failure,
@@ -190,9 +192,7 @@ export class Interpreter {
   #runExecute(source: HranaStatement, closesNext: boolean, write: FieldSink): Ending {
     return andThen(this.#client.inSlices(this.#binder.bind(source)), (statement) => {
       if (statement instanceof Failure) return statement;
-      let failure = closesNext
-        ? refuseUnusedSetting(this.#stream, this.#client, [statement.sql])
-        : undefined;
+      let failure = this.#refuse([statement.sql], closesNext);
       if (failure !== undefined) return failure;
       let hasBegun = false;
       const take: OutputSink = (output) => {
@@ -207,6 +207,13 @@ export class Interpreter {
       const sink = source.wantRows ? take : this.#withoutRows(take);
       return andThen(this.#stream.execute(statement, sink), () => failure);
     });
+  }
+
+  /** Refuses statements that would seem to succeed without having their effect. */
+  #refuse(statements: readonly ClassifiedSql[], closesNext: boolean): Failure | undefined {
+    const ignored = refuseIgnoredKeysOff(this.#stream, statements);
+    if (ignored !== undefined || !closesNext) return ignored;
+    return refuseAtClose(this.#stream, this.#client, statements);
   }
 
   #runBatchRequest(batch: readonly BatchStep[], closesNext: boolean, write: FieldSink): Ending {
@@ -227,11 +234,16 @@ export class Interpreter {
   #runBatch(steps: readonly BoundStep[], sink: StepSink): Awaitable<unknown> {
     const outcomes: StepOutcome[] = [];
     const pause = () => (outcomes.length < steps.length ? this.#client.maybeYield() : undefined);
+    let hasCommitted = false;
     const keep: OutputSink = (output) => {
       const step = outcomes.length;
       if (!isLast(output)) return sink(step, output);
-      outcomes.push(output instanceof Failure ? 'error' : 'ok');
-      return andThen(sink(step, output), pause);
+      const hasFailed = output instanceof Failure;
+      outcomes.push(hasFailed ? 'error' : 'ok');
+      hasCommitted ||= !hasFailed && sqlOf(steps[step])?.kind === 'commit';
+      // A client reports the error of a chain of steps as that of its whole call.
+      const endsChain = hasFailed && hasCommitted && steps[step]?.condition !== undefined;
+      return andThen(sink(step, endsChain ? afterCommit(output) : output), pause);
     };
     const drop = this.#withoutRows(keep);
     const take: OutputSink = (output) =>
@@ -307,9 +319,7 @@ export class Interpreter {
   async #runSequence(source: SqlSource, closesNext: boolean): Promise<Failure | undefined> {
     const statements = await this.#client.inSlices(this.#binder.parse(source));
     if (statements instanceof Failure) return statements;
-    let failure = closesNext
-      ? refuseUnusedSetting(this.#stream, this.#client, statements)
-      : undefined;
+    let failure = this.#refuse(statements, closesNext);
     if (failure !== undefined) return failure;
     const isSelfContained = closesNext && this.#stream.isAutocommit;
     const script = isSelfContained ? withScriptJoined(statements) : undefined;
@@ -317,12 +327,15 @@ export class Interpreter {
       if (!(output instanceof Failure)) this.#client.release(renderResult(output).length);
       else if (output.code !== resultLostCode) failure = output;
     };
+    let hasCommitted = false;
     for (const sql of script ?? withWritesJoined(statements)) {
       await this.#client.maybeYield();
+      const { isAutocommit, holdsWriter } = this.#stream;
       await this.#stream.execute({ sql, args: [] }, discard);
-      if (failure !== undefined) break;
+      if (failure !== undefined) return hasCommitted ? afterCommit(failure) : failure;
+      hasCommitted ||= sql.kind === 'commit' ? holdsWriter : sql.kind === 'write' && isAutocommit;
     }
-    return failure;
+    return undefined;
   }
 }
 

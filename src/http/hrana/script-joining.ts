@@ -2,7 +2,7 @@
 // the leader and, outside a transaction, a log entry.
 
 import { type Control, controlFrom, followControl } from '#db/sql/transaction-levels.ts';
-import { type ClassifiedSql, joinStatements } from '#service/sql-text.ts';
+import { type ClassifiedSql, isTransactionControl, joinStatements } from '#service/sql-text.ts';
 
 /** Joins each write with the reads and writes that follow it. This suits any script. */
 export const withWritesJoined = (
@@ -36,14 +36,12 @@ export const withScriptJoined = (
   return splitAtForeignKeys(statements).flatMap(joinSection);
 };
 
-const controlKinds = new Set<ClassifiedSql['kind']>(['begin', 'commit', 'rollback', 'savepoint']);
-
 /** A log entry has one setting for foreign keys, so each such pragma begins a new section. */
 const splitAtForeignKeys = (statements: readonly ClassifiedSql[]): readonly ClassifiedSql[][] => {
   const sections: ClassifiedSql[][] = [[]];
   const levels: Control[] = [];
   for (const sql of statements) {
-    const error = controlKinds.has(sql.kind)
+    const error = isTransactionControl(sql)
       ? followControl(levels, controlFrom(sql.text))
       : undefined;
     // The script will stop at this error, which ends its transaction.

@@ -704,6 +704,11 @@ export class Stream {
     return ranNothing ? failureOf(refusal) : this.#abort(transactionLost(refusal));
   }
 
+  /** Ends the open transaction for a refusal that its later statements must not outlive. */
+  abort(reason: Failure): Failure {
+    return this.#abort(reason);
+  }
+
   /** Gives up the transaction. Returns `reason`, with which later statements fail too. */
   #abort(reason: Failure): Failure {
     this.#releaseWriter();

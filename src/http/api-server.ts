@@ -21,6 +21,7 @@ import { MemoryAccount } from '#service/memory-account.ts';
 import { ReadAudit } from '#service/read-audit.ts';
 import type { TransactionLimits } from '#service/read-transactions.ts';
 import type { ReadLimits } from '#service/reads.ts';
+import { quotedStringsInLoads } from '#service/rqlite-habits.ts';
 import { type KillResult, RunningRequests, type SlowRequest } from '#service/running-requests.ts';
 import { StatementRecorder } from '#service/statement-recorder.ts';
 import { type AppOptions, startApp } from './app.ts';
@@ -140,7 +141,8 @@ export const createApiServer = async (options: ApiServerOptions): Promise<ApiSer
   });
   const readAudit = new ReadAudit(options.audit.record, nowMs);
   const hasQuotedStrings = options.doubleQuotedStrings !== false;
-  const authorizer = new RequestAuthorizer(backend, hasQuotedStrings, readAudit);
+  const loadedStrings = quotedStringsInLoads(options.doubleQuotedStrings, options.rqliteHabits);
+  const authorizer = new RequestAuthorizer(backend, hasQuotedStrings, readAudit, loadedStrings);
   const recorder = new StatementRecorder(hasQuotedStrings);
   const data = new DataService({
     recorder,
@@ -263,6 +265,7 @@ const createServices = (
     backend,
     certificates,
     data,
+    loadedStrings: quotedStringsInLoads(options.doubleQuotedStrings, options.rqliteHabits),
     queue,
     changes: new ChangeStreams(backend, nowMs),
     listener,

@@ -4,10 +4,10 @@ import type { Message } from '#base/json/message-shape.ts';
 import type { columnSchema, replySchema, resultSchema } from './authorization-schema.ts';
 
 /**
- * Where "text" is a string: wherever no column has that name, nowhere, or only in the rows of
- * INSERT ... VALUES.
+ * Where "text" is a string: wherever no column has that name, nowhere, only in the rows of
+ * INSERT ... VALUES, or as dumps need it: in those rows, and in the definitions of the schema.
  */
-export type DoubleQuotedStrings = boolean | 'in-rows';
+export type DoubleQuotedStrings = boolean | 'in-rows' | 'in-dumps';
 
 /** The state of the connection on which texts will run. */
 export interface AuthorizationOptions {
@@ -18,8 +18,8 @@ export interface AuthorizationOptions {
   readonly prefix?: readonly string[] | undefined;
   /** Overrides the cluster's setting, as `Command.foreignKeys` does. */
   readonly foreignKeys?: boolean | undefined;
-  /** Whether "text" is a string where no column has that name. Overrides the node's setting. */
-  readonly doubleQuotedStrings?: boolean | undefined;
+  /** Overrides the node's setting, which a reader otherwise fills in. */
+  readonly doubleQuotedStrings?: DoubleQuotedStrings | undefined;
   /** The user lacks the permission `query`. Asks for `Allowed.isBlind`. */
   readonly withoutQuery?: boolean | undefined;
   /**
@@ -37,9 +37,7 @@ export interface AuthorizationOptions {
 export type ResultColumn = Message<typeof columnSchema>;
 
 /** Texts to authorize in order. DDL in one text applies to those after it. */
-export interface AuthorizeRequest extends Omit<AuthorizationOptions, 'doubleQuotedStrings'> {
-  /** A reader fills in the node's setting. */
-  readonly doubleQuotedStrings?: DoubleQuotedStrings | undefined;
+export interface AuthorizeRequest extends AuthorizationOptions {
   readonly texts: readonly string[];
   /** The lower-case names of the views that the user may read without their tables. */
   readonly views?: readonly string[] | undefined;

@@ -1,5 +1,6 @@
 // Replies of the node that both the API server and lower layers use. The interface that returns
 // them is `Backend` in service/backend.ts.
+import type { DoubleQuotedStrings } from './authorization.ts';
 import type { ObjectionKind } from './load-objections.ts';
 import type { WriteRefusal } from './write-request.ts';
 
@@ -76,6 +77,8 @@ export interface PlanOptions {
   readonly allow?: readonly ObjectionKind[] | undefined;
   /** The parameters of a write for which the API server has memory. */
   readonly valuesMax: number;
+  /** For SQL text that runs on a copy. By default, as dumps need them. */
+  readonly doubleQuotedStrings?: DoubleQuotedStrings | undefined;
 }
 
 /** SQL text as the statements of one atomic write. The last of them only checks foreign keys. */

@@ -16,6 +16,7 @@ import type {
   AuthorizationOptions,
   AuthorizationResult,
   AuthorizeReply,
+  DoubleQuotedStrings,
   ResultColumn,
 } from '#protocol/authorization.ts';
 import { isConcurrentId, type Sql, type Statement } from '#protocol/command.ts';
@@ -71,13 +72,23 @@ export class RequestAuthorizer {
   readonly #backend: Backend;
   readonly #doubleQuotedStrings: boolean;
   readonly #readAudit: ReadAudit | undefined;
+  readonly #loadedStrings: DoubleQuotedStrings;
   readonly #cache = new AuthorizationCache();
   /** Requests that were authorized from the cache, and those that were not. */
   hits = 0;
   misses = 0;
 
-  /** @param doubleQuotedStrings the setting `compat.doubleQuotedStrings` */
-  constructor(backend: Backend, doubleQuotedStrings = false, readAudit?: ReadAudit) {
+  /**
+   * @param doubleQuotedStrings the setting `compat.doubleQuotedStrings`
+   * @param loadedStrings see `quotedStringsInLoads`
+   */
+  constructor(
+    backend: Backend,
+    doubleQuotedStrings = false,
+    readAudit?: ReadAudit,
+    loadedStrings: DoubleQuotedStrings = 'in-dumps',
+  ) {
+    this.#loadedStrings = loadedStrings;
     this.#backend = backend;
     this.#doubleQuotedStrings = doubleQuotedStrings;
     this.#readAudit = readAudit;
@@ -112,7 +123,7 @@ export class RequestAuthorizer {
     const { doubleQuotedStrings } = running.options;
     const own = {
       foreignKeys: request.foreignKeys,
-      doubleQuotedStrings,
+      doubleQuotedStrings: request.kind === 'load' ? this.#loadedStrings : doubleQuotedStrings,
       withoutQuery: lacksQuery(running.checkAccess(), request.kind) || undefined,
       ending: endingOf(running),
       reservesRowids: reservesRowids(request) || undefined,
@@ -166,7 +177,7 @@ export class RequestAuthorizer {
     const { doubleQuotedStrings = this.#doubleQuotedStrings } = options;
     const own = this.#resultsOf(running);
     const { indexLiterals } = own;
-    const rewriting = withParameters(running.request, indexLiterals, doubleQuotedStrings);
+    const rewriting = withParameters(running.request, indexLiterals, doubleQuotedStrings !== false);
     return andThen(inSlices(running.caller.user, rewriting), (sql) => {
       if (sql === undefined) return asSent();
       return andThen(this.#analyze(running, sql, options), (analysis) => {
@@ -389,7 +400,7 @@ const combineResults = (
     vacuum: allowed.some(({ vacuum }) => vacuum),
     hasPrepareError: allowed.length < results.length,
     rewritten,
-    doubleQuotedStrings,
+    doubleQuotedStrings: typeof doubleQuotedStrings === 'string' || doubleQuotedStrings,
     description: first?.kind === 'error' ? first.message : allowed[0]?.columns,
   };
 };

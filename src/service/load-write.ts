@@ -39,7 +39,12 @@ const limitErrors: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'timeout',
 ]);
 
-const options = { ...defaultOptions, timeoutMs: loadStepDeadlineMs, doubleQuotedStrings: true };
+/** The leader narrows `doubleQuotedStrings` to what `quotedStringsInLoads` allows. */
+export const loadOptions = {
+  ...defaultOptions,
+  timeoutMs: loadStepDeadlineMs,
+  doubleQuotedStrings: true,
+};
 
 /**
  * @param idempotencyKey with it, the write survives a change of leader as other long loads do
@@ -96,7 +101,7 @@ const runUntilKnown = async (
   let mayBeApplied = false;
   for (; ; await sleep(loadRetryMs)) {
     try {
-      return await data.run(caller, request, options);
+      return await data.run(caller, request, loadOptions);
     } catch (error) {
       if (!(error instanceof CodedError)) throw error;
       const { code, message, details } = error;

@@ -6,6 +6,7 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CodedError } from '#base/errors.ts';
 import { accountBytesMax, loadBytesPerMsMin, requestTimeoutMs } from '#base/limits.ts';
+import type { DoubleQuotedStrings } from '#protocol/authorization.ts';
 import type { LoadableFile, LoadJob, PlanOptions } from '#protocol/backend.ts';
 import { refusedFileResult, transientLoadErrors } from '#protocol/load-errors.ts';
 import {
@@ -20,9 +21,9 @@ import { type Caller, checkAccess } from './caller.ts';
 import { type DataResult, defaultOptions } from './data-request.ts';
 import type { DataService } from './data-service.ts';
 import { accessCheckMs, loadRetryMs, loadRetryMsMax, loadStepDeadlineMs } from './limits.ts';
-import { runWrite, WriteRefused } from './load-write.ts';
+import { loadOptions, runWrite, WriteRefused } from './load-write.ts';
 
-export interface LoadOptions extends Omit<PlanOptions, 'valuesMax'> {
+export interface LoadOptions extends Omit<PlanOptions, 'valuesMax' | 'doubleQuotedStrings'> {
   /** Only with the plan `step`. */
   readonly idempotencyKey?: string | undefined;
   readonly timings: boolean;
@@ -33,6 +34,8 @@ export interface LoadOptions extends Omit<PlanOptions, 'valuesMax'> {
 interface LoadServices {
   readonly backend: Pick<Backend, 'openLoad' | 'whenApplied'>;
   readonly data: DataService;
+  /** See `quotedStringsInLoads`. */
+  readonly loadedStrings: DoubleQuotedStrings;
   readonly nowMs: () => number;
 }
 
@@ -62,6 +65,7 @@ export const load = async (
     const valueBytes = accountBytesPerValue[options.plan === 'step' ? 'step' : 'script'];
     const plan = await job.receive(body, {
       ...options,
+      doubleQuotedStrings: services.loadedStrings,
       valuesMax: Math.floor(accountBytes / valueBytes),
     });
     if (plan.kind === 'request') {
@@ -139,11 +143,7 @@ const runText = async (
     const statements = [{ text: 0, positional: [], named: [] }];
     const render = renderBits.wanted | (timings ? renderBits.timings : 0);
     const request = { kind: 'load', texts: [text], statements } as const;
-    const result = await data.run(caller, request, {
-      ...stepOptions,
-      render,
-      doubleQuotedStrings: true,
-    });
+    const result = await data.run(caller, request, { ...loadOptions, render });
     // The text is known to be complete. If a statement failed, that says why COMMIT was not
     // reached.
     const hasFailed = Buffer.from(result.json.subarray(0, 9)).toString() === '{"error":';

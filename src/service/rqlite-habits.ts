@@ -5,6 +5,13 @@ import type { DoubleQuotedStrings } from '#protocol/authorization.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import type { RequestOptions } from './data-request.ts';
 
+/** Where "text" is a string in loaded SQL. Dumps need that, whatever the settings say. */
+export const quotedStringsInLoads = (
+  setting: DoubleQuotedStrings,
+  rqliteHabits = false,
+): DoubleQuotedStrings =>
+  setting === true || (rqliteHabits && setting !== false) ? true : 'in-dumps';
+
 /**
  * Leaves the requests of libSQL's protocol, and so those of the shell, as they are.
  *

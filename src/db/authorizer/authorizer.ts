@@ -174,7 +174,7 @@ export class Authorizer {
       if (authorization.kind === 'error') {
         const { message } = authorization;
         const failure = errorResult(
-          doubleQuotedStrings === 'in-rows' ? explainMisquoted(message) : message,
+          typeof doubleQuotedStrings === 'string' ? explainMisquoted(message) : message,
         );
         if (allowed.every(({ access }) => access === 'read')) return failure;
         // As in sqlite3_exec(), the statements before the error take effect.

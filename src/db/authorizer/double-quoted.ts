@@ -4,7 +4,7 @@
 
 import { insertedRowTokens } from '#db/sql/inserted-rows.ts';
 import { foldCase, quoteString } from '#db/sql/names.ts';
-import { createdKind } from '#db/sql/schema-rules.ts';
+import { createdKind, tableQueryOf } from '#db/sql/schema-rules.ts';
 import { type ParsedStatement, parseText } from '#db/sql/statement-text.ts';
 import { keywordOf, nameOf, type Token, tokensOf } from '#db/sql/tokenizer.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
@@ -16,7 +16,7 @@ import { SchemaDb } from './schema-database.ts';
 export const withSingleQuotes = (
   parsed: ParsedStatement,
   schemaDb: SchemaDb,
-  where: DoubleQuotedStrings = true,
+  where: DoubleQuotedStrings,
 ): ParsedStatement => {
   if (where === false) return parsed;
   if (parsed.verb === 'PRAGMA' || parsed.access === 'unknown' || !parsed.text.includes('"'))
@@ -24,7 +24,8 @@ export const withSingleQuotes = (
   const candidates = parsed.tokens.filter((_token, at) => mayBeString(parsed, at));
   if (candidates.length === 0) return parsed;
   let strings: ReadonlySet<Token>;
-  if (where === 'in-rows') strings = stringsInRows(parsed, candidates);
+  if (where !== true && !(where === 'in-dumps' && isDefinition(parsed)))
+    strings = stringsInRows(parsed, candidates);
   else if (resolvesNamesLater(parsed)) strings = findStringsByExecuting(parsed, schemaDb.objects());
   else strings = findStringsByPreparing(parsed, candidates, schemaDb);
   return strings.size === 0
@@ -93,6 +94,10 @@ const requoteStrings = ({ text, tokens }: ParsedStatement, strings: ReadonlySet<
   }
   return result + text.slice(copied);
 };
+
+/** CREATE TABLE AS runs a query, in which a misspelt column would copy the wrong rows. */
+const isDefinition = (parsed: ParsedStatement): boolean =>
+  parsed.verb === 'CREATE' && tableQueryOf(parsed) === undefined;
 
 /** Preparing these does not resolve the names in their expressions. */
 const resolvesNamesLater = (parsed: ParsedStatement): boolean =>

@@ -2,7 +2,7 @@
 // file, because the result is validated like an uploaded one. It must not reach any other file.
 
 import { describeCascadingReplace, mentionsReplace } from '#db/authorizer/cascading-replace.ts';
-import { withSingleQuotes } from '#db/authorizer/double-quoted.ts';
+import { explainMisquoted, withSingleQuotes } from '#db/authorizer/double-quoted.ts';
 import { disableUnlistedRanks, refuseUnlistedNames } from '#db/authorizer/extension-rules.ts';
 import { SchemaDb } from '#db/authorizer/schema-database.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
@@ -11,6 +11,7 @@ import { parseUserText } from '#db/sql/statement-text.ts';
 import { type Engine, noBindings, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { refuseKeyActions } from '#db/sqlite/key-actions.ts';
 import { objectsOf } from '#db/sqlite/schema-objects.ts';
+import type { DoubleQuotedStrings } from '#protocol/authorization.ts';
 import { scriptError } from '#protocol/load-errors.ts';
 import { type InterpretedStatement, interpretScript } from './interpret-script.ts';
 import type { ScriptStatement } from './read-script.ts';
@@ -23,6 +24,8 @@ export interface ScriptOptions {
   readonly foreignKeys: boolean;
   /** Nobody has asked for them, so a REPLACE may not run their actions. */
   readonly guardsReplace?: boolean;
+  /** By default, as dumps need them. */
+  readonly doubleQuotedStrings?: DoubleQuotedStrings | undefined;
   /** False when a backup is restored: it may hold rows that are older than a CHECK. */
   readonly checkConstraints: boolean;
   /** The size to which the file may grow. */
@@ -73,7 +76,7 @@ export const runScript = (
     // Writes the header, which the dump of an empty database would not.
     engine.execute('BEGIN IMMEDIATE; COMMIT');
     functions.startEntry(options.timeMs, options.seed);
-    const runner = new ScriptRunner(engine, options.guardsReplace === true);
+    const runner = new ScriptRunner(engine, options);
     let count = 0;
     for (const statement of interpretScript(statements, options)) {
       line = statement.source.line;
@@ -90,7 +93,7 @@ export const runScript = (
     if (error === undefined || error.code.startsWith('SQLITE_IOERR')) throw thrown;
     throw scriptError(
       line,
-      error.message,
+      explainMisquoted(error.message),
       error.code === 'SQLITE_FULL' ? 'disk_full' : 'bad_request',
     );
   }
@@ -105,14 +108,19 @@ class ScriptRunner {
    */
   readonly #pending = new Set<VirtualRow>();
   #schemaOnly: { readonly version: number; readonly database: SchemaDb } | undefined;
+  readonly #doubleQuotedStrings: DoubleQuotedStrings;
   #guardsReplace: boolean;
   /** A table or trigger may resolve conflicts by REPLACE. */
   #mayAlwaysReplace: boolean;
   #line = 1;
 
-  constructor(engine: Engine, guardsReplace: boolean) {
+  constructor(
+    engine: Engine,
+    { guardsReplace = false, doubleQuotedStrings = 'in-dumps' }: ScriptOptions,
+  ) {
     this.#engine = engine;
     this.#guardsReplace = guardsReplace;
+    this.#doubleQuotedStrings = doubleQuotedStrings;
     this.#mayAlwaysReplace = objectsOf(engine).some(({ sql }) => mentionsReplace(sql));
   }
 
@@ -185,7 +193,8 @@ class ScriptRunner {
       const isMisquoted = sqlErrorFrom(thrown)?.message.endsWith('in single-quotes?') === true;
       const [statement] = isMisquoted ? parseUserText(text).statements : [];
       if (statement === undefined) throw thrown;
-      this.#executeOne(withSingleQuotes(statement, this.#schemaOnlyDatabase()).text);
+      const schemaDb = this.#schemaOnlyDatabase();
+      this.#executeOne(withSingleQuotes(statement, schemaDb, this.#doubleQuotedStrings).text);
     }
   }
 

@@ -98,7 +98,7 @@ export class Upload {
   readonly #input: OpenFile;
   #bytes = 0;
   #spaceCheckedUpTo = 0;
-  #script: (ScriptPlan & { readonly replace: boolean }) | undefined;
+  #script: (ScriptPlan & Pick<PlanOptions, 'replace' | 'doubleQuotedStrings'>) | undefined;
   #allowed: readonly ObjectionKind[] = [];
   #output: OpenFile | undefined;
 
@@ -126,7 +126,7 @@ export class Upload {
   }
 
   /** @throws CodedError `bad_request`, `statement_refused` */
-  plan({ replace, plan, allow = [], valuesMax }: PlanOptions): UploadPlan {
+  plan({ replace, plan, allow = [], valuesMax, doubleQuotedStrings }: PlanOptions): UploadPlan {
     this.#allowed = allow;
     const bytes = this.#bytes;
     const start = this.#peek(0);
@@ -149,7 +149,7 @@ export class Upload {
       );
     }
     const script = planScript(this.#statements(), this.#options.requestLimits);
-    this.#script = { ...script, replace };
+    this.#script = { ...script, replace, doubleQuotedStrings };
     if (replace) {
       if (script.commits) return { kind: 'replace', bytes };
       throw badRequest(
@@ -217,6 +217,7 @@ export class Upload {
       isDump: script.isDump,
       foreignKeys: settings?.foreignKeys === true,
       guardsReplace: settings?.areKeysUnasked === true,
+      doubleQuotedStrings: script.doubleQuotedStrings,
       checkConstraints: !script.replace,
       bytesMax,
       timeMs,

@@ -11,6 +11,7 @@ import type { ApiServerCounters } from '#http/counters.ts';
 import type { Content } from '#http/openapi/schemas.ts';
 import { parametersFrom, type QueryParameters } from '#http/query-parameters.ts';
 import type { WriteQueue } from '#http/queue/write-queue.ts';
+import type { DoubleQuotedStrings } from '#protocol/authorization.ts';
 import type { Login, Permission } from '#security/auth/principal.ts';
 import type { CertificateExpiry } from '#security/tls/certificate-expiry.ts';
 import type { Backend } from '#service/backend.ts';
@@ -68,6 +69,8 @@ export interface Services {
   /** Undefined: client certificates are ignored. */
   readonly certificates: ClientCertificates | undefined;
   readonly data: DataService;
+  /** See `quotedStringsInLoads`. */
+  readonly loadedStrings: DoubleQuotedStrings;
   readonly queue: WriteQueue;
   readonly changes: ChangeStreams;
   readonly listener: Listener;

@@ -387,7 +387,7 @@ export const sections = {
     maxBytes: integer(
       resultBytesMax,
       [KiB, 128 * TiB],
-      'Maximum result size of one request. A write, or a step of a transaction that may write, returns at most 16 MiB.',
+      'Maximum result size of one request. A write, or a step of a transaction that may write, can rely on at most 15 MiB.',
     ),
     maxSnapshots: integer(
       snapshotsPerUserMax,

@@ -194,6 +194,8 @@ test('a request that is followed by close_stream runs as it would before close i
   const off = execute('PRAGMA foreign_keys=OFF');
   assert.equal(await codes(db.send(1, openStream, off, closeStream)), 'ok SQLITE_AUTH ok');
   assert.equal(await codes(db.send(0, off)), 'ok');
+  const begin = execute('BEGIN');
+  assert.equal(await codes(db.send(1, openStream, begin, closeStream)), 'ok SQLITE_AUTH ok');
   const script = { type: 'sequence', sql: `BEGIN; ${insert(1)}; COMMIT` };
   assert.equal(await codes(db.send(1, openStream, script, closeStream)), 'ok ok ok');
 });

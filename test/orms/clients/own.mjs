@@ -1,7 +1,9 @@
 // Runs the checks of the three ORMs with each function and transport of stockadedb-client.
+import assert from 'node:assert/strict';
+import * as libsql from '@libsql/client';
 import * as stock from '@libsql/client/web';
 import { connection, createClient } from '../../../clients/javascript/src/index.ts';
-import { source } from './connection.mjs';
+import { source, connection as stockOptions } from './connection.mjs';
 import { openSockets, transports } from './transports.mjs';
 
 const tables = ['item', 'pet', 'Book', 'Author', 'kysely_migration', 'kysely_migration_lock'];
@@ -22,4 +24,15 @@ for (const { options, hasSocket } of transports) {
     for (const orm of ['drizzle', 'kysely', 'prisma'])
       await import(`./${orm}.mjs?${name}-${hasSocket}`);
   }
+}
+
+// Each call has a stream of its own, so this would begin nothing.
+const overSocket = { ...stockOptions, url: stockOptions.url.replace('https', 'wss') };
+for (const client of [
+  ...transports.map(({ options }) => createClient(options)),
+  ...[stockOptions, overSocket].map((options) => libsql.createClient(options)),
+]) {
+  await assert.rejects(client.execute('BEGIN'), /SQLITE_AUTH.*use transaction\(\)/);
+  await assert.rejects(client.executeMultiple('BEGIN;'), /SQLITE_AUTH.*use transaction\(\)/);
+  client.close();
 }

@@ -75,9 +75,12 @@ for (const [name, send] of Object.entries(routes)) {
   });
 }
 
-test('a pragma that SQLite ignores does not lift the guard', async () => {
-  assert.match(await shell('BEGIN', 'PRAGMA foreign_keys = OFF', replace, 'COMMIT'), refusal);
-  assert.equal(await state(), 'old,1');
+test('a pragma that SQLite ignores is refused, and nothing after it cascades', async () => {
+  for (const write of [replace, 'DELETE FROM person']) {
+    const errors = await shell('BEGIN', 'PRAGMA foreign_keys = OFF', write, 'COMMIT');
+    assert.match(errors, /SQLite ignores PRAGMA foreign_keys inside a transaction/);
+    assert.equal(await state(), 'old,1');
+  }
 });
 
 test("libSQL's clients get the cascade", async () => {

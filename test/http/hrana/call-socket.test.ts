@@ -345,7 +345,7 @@ test('WS-06 a call without memory is refused alone, and its socket keeps its oth
   const readOnly = new Call([store, execute('BEGIN READONLY')], { staysOpen: true });
   const baton = await begin(client.post, 1);
   const waiting = Array.from({ length: 60 }, () =>
-    codes(new Call([store, execute('BEGIN')]).first(client.post)),
+    codes(new Call([store, execute('BEGIN'), execute('ROLLBACK')]).first(client.post)),
   );
   assert.match(await Promise.race(waiting), /^QUEUE_FULL no retry/);
   assert.equal(await codes(read(db.post)), 'ok ok');
@@ -355,7 +355,7 @@ test('WS-06 a call without memory is refused alone, and its socket keeps its oth
   );
   assert.deepEqual(
     new Set(await Promise.all(waiting)),
-    new Set(['QUEUE_FULL no retry', 'ok ok ok']),
+    new Set(['QUEUE_FULL no retry', 'ok ok ok ok']),
   );
   assert.equal(await codes(readOnly.first(client.post)), 'ok ok');
   assert.equal(await ids(), '1');

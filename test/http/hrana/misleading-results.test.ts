@@ -91,11 +91,11 @@ test('once a part of a script is committed, no error says that nothing was chang
   const refuseSecond = (refusal: ReturnType<typeof refused>): void => {
     let count = 0;
     server.backend.propose = (...call) => {
-      server.backend.refuseProposals = ++count === 2 ? refusal : undefined;
+      server.backend.refuseProposals = ++count >= 2 ? refusal : undefined;
       return propose(...call);
     };
   };
-  const codes = ['unauthenticated', 'permission_denied', 'database_locked', 'timeout'] as const;
+  const codes = ['unauthenticated', 'permission_denied', 'result_too_large', 'timeout'] as const;
   for (const code of codes) {
     refuseSecond(refused(code, 'refused by the test'));
     assert.deepEqual(codesOf(await db.send(script, close)), ['OUTCOME_UNKNOWN', 'ok'], code);

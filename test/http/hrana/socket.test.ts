@@ -207,7 +207,8 @@ test('a malformed request ends its stream, and the socket goes on', async (conte
     execute('SELECT 1', { sql_id: 1 }),
     { type: 'unknown' },
   ]) {
-    const results = db.send(1, openStream, execute('BEGIN'), malformed, execute(insert(1)));
+    const begin = execute('BEGIN', { want_rows: false });
+    const results = db.send(1, openStream, begin, malformed, execute(insert(1)));
     assert.equal(await codes(results), 'ok ok BAD_REQUEST STREAM_CLOSED');
   }
   assert.equal(await lastValue(db.send(0, execute(insert(2)), ids)), '2');

@@ -97,7 +97,7 @@ const literals =
 const succeeding = [
   `CREATE TABLE v(a, t TEXT, n NUMERIC, r REAL);
     ${literals.map((one) => `INSERT INTO v VALUES(${[one, one, one, one].join()});`).join('')}
-    INSERT INTO v(a) VALUES(?), (:a), (?7); INSERT INTO v(a) VALUES(1), (NULL), ('x'); UPDATE v SET t = "none" WHERE t IS NULL; SELECT 1;`,
+    INSERT INTO v(a) VALUES(?), (:a), (?7); INSERT INTO v(a) VALUES(1), (NULL), ('x'); UPDATE v SET t = 'none' WHERE t IS NULL; SELECT 1;`,
   // Literals in whose place SQLite allows no parameter.
   `UPDATE v SET t = CAST(t AS VARCHAR(255)); UPDATE v SET n = CAST(n AS DECIMAL(10, 2));
     UPDATE v SET n = 2, 'r' = 3 WHERE a = 'x'; UPDATE v SET r = likelihood(r, 0.5);`,

@@ -1,6 +1,9 @@
 // Reads SQL text once before any of it runs. That finds truncated input, and decides whether the
 // text can be one ordinary write request or must run on a private copy of the database.
+import { atOnce } from '#base/sliced.ts';
+import { findUnsetCounter } from '#db/sql/counter-calls.ts';
 import { openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { scriptError } from '#protocol/load-errors.ts';
 import { leadingKeywords, type ScriptStatement } from './read-script.ts';
 import { type RequestLimits, type ScriptPlan, scanScript } from './scan-script.ts';
 
@@ -18,6 +21,21 @@ const isIncomplete = (text: string): boolean => {
     if (error === undefined) throw thrown;
     return /^incomplete input|^unrecognized token|syntax error$/.test(error.message);
   }
+};
+
+/**
+ * Reads the statements up to the first INSERT, after which both counters have a value.
+ *
+ * @throws CodedError `statement_refused` for an earlier call that has none
+ */
+export const requireCounters = (statements: Iterable<ScriptStatement>): void => {
+  let line = 1;
+  const texts = Iterator.from(statements).map((statement) => {
+    ({ line } = statement);
+    return statement.text;
+  });
+  const unset = atOnce(findUnsetCounter(texts, 'none'));
+  if (unset !== undefined) throw scriptError(line, unset.message, 'statement_refused');
 };
 
 /** @throws CodedError `bad_request` for a truncated script */

@@ -32,7 +32,7 @@ import {
   readObjects,
 } from './convert-file.ts';
 import { type ClusterSchema, findObjections, foreseeObjections } from './objections.ts';
-import { planScript } from './plan-script.ts';
+import { planScript, requireCounters } from './plan-script.ts';
 import { planWrite } from './plan-write.ts';
 import { readScript, type ScriptStatement } from './read-script.ts';
 import { runScript } from './run-script.ts';
@@ -149,6 +149,7 @@ export class Upload {
       );
     }
     const script = planScript(this.#statements(), this.#options.requestLimits);
+    requireCounters(this.#statements());
     this.#script = { ...script, replace, doubleQuotedStrings };
     if (replace) {
       if (script.commits) return { kind: 'replace', bytes };

@@ -43,12 +43,14 @@ const noChanges =
 
 /** The first such call in texts that run in this order. */
 export function* findUnsetCounter(
-  texts: readonly string[],
+  texts: Iterable<string>,
   before: Written,
 ): Sliced<UnsetCounter | undefined> {
   let written = before;
   const pace = new Pace();
-  for (const [at, text] of texts.entries()) {
+  let at = -1;
+  for (const text of texts) {
+    at += 1;
     if (written === 'insert') return undefined;
     for (const statement of outlinesOf(text, pace)) {
       if (statement === undefined) yield;

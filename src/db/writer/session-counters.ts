@@ -38,7 +38,9 @@ export class SessionCounters {
   refuse({ cached, parsed }: SingleStatement): SqlError | undefined {
     if (!this.#isInDoubt || !cached.callsCounters || parsed === undefined) return undefined;
     const unset = atOnce(findUnsetCounter([parsed.text], this.#writtenFor(parsed)));
-    return unset && { code: 'SQLITE_AUTH', message: `an earlier statement failed; ${unset.message}` };
+    return (
+      unset && { code: 'SQLITE_AUTH', message: `an earlier statement failed; ${unset.message}` }
+    );
   }
 
   #writtenFor({ text }: ParsedStatement): Written {

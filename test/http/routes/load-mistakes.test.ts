@@ -1,4 +1,5 @@
-// In loaded SQL, "text" is a string only where dumps need it, whichever plan runs the text.
+// In loaded SQL, "text" is a string only where dumps need it, and a counter needs an earlier write,
+// whichever plan runs the text.
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { localLoadsIn } from '../local-load.ts';
@@ -37,6 +38,19 @@ test('a misspelt column in loaded SQL is an error, and a dump still loads', asyn
     }
     assert.deepEqual([await count('invoice'), await count('unpaid')], [2, 1], plan);
   }
+});
+
+test('a counter that no earlier statement has set is refused, with its line', async (t) => {
+  const { load, count } = await open(t, {});
+  await load('', 'CREATE TABLE log(a);');
+  const rowid = 'INSERT INTO log VALUES (last_insert_rowid());';
+  for (const plan of plans) {
+    assert.match(await load(plan, `DELETE FROM log;\n${rowid}`), /line 2.*needs an earlier INSERT/);
+    assert.match(await load(plan, 'UPDATE log SET a = changes();'), /needs an earlier write/);
+    const set = `UPDATE log SET a = 1; INSERT INTO log VALUES (changes()); ${rowid}`;
+    assert.doesNotMatch(await load(plan, set), /error/);
+  }
+  assert.equal(await count('log'), 2 * plans.length);
 });
 
 for (const compat of [

@@ -104,7 +104,16 @@ export class Charge {
     // The largest request must fit, and leave room for small ones.
     const cappedBytes = Math.min(requestWeight * wireBytes, Math.floor((bytesMax * 3) / 4));
     const bytes = Math.max(wireBytes, cappedBytes);
-    return this.cover(bytes) || this.#coverSoon(bytes);
+    return this.cover(bytes) || soon(() => this.cover(bytes));
+  }
+
+  /** Sets what is being received as soon as that fits. It waits as long as `admit` does. */
+  receiveSoon(bytes: number): Promise<boolean> {
+    return soon(() => {
+      const fits = this.fits(bytes);
+      if (fits) this.setInTransit(bytes);
+      return fits;
+    });
   }
 
   /** Makes the request count as at least `bytes`. */
@@ -155,20 +164,20 @@ export class Charge {
     this.#account = undefined;
   }
 
-  async #coverSoon(bytes: number): Promise<boolean> {
-    for (let attempt = 0; attempt < admission.attempts; attempt++) {
-      await sleep(admission.pauseMs);
-      if (this.cover(bytes)) return true;
-    }
-    return false;
-  }
-
   #settle(): void {
     const bytes = Math.max(this.#requestBytes, this.#keptBytes, this.#transitBytes);
     if (bytes !== this.#bytes) this.#account?.add(this.#owner.user, bytes - this.#bytes);
     this.#bytes = bytes;
   }
 }
+
+const soon = async (tryToCharge: () => boolean): Promise<boolean> => {
+  for (let attempt = 0; attempt < admission.attempts; attempt++) {
+    await sleep(admission.pauseMs);
+    if (tryToCharge()) return true;
+  }
+  return false;
+};
 
 /** Counts nothing. */
 export const noCharge = new Charge(undefined, { user: noUser });

@@ -5,6 +5,7 @@
 import type { IncomingMessage } from 'node:http';
 import websocket, { type WebSocket } from '@fastify/websocket';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
+import type { Awaitable } from '#base/io/awaitable.ts';
 import { requestTimeoutMs } from '#base/limits.ts';
 import {
   bodyBytesPerSecondMin,
@@ -105,7 +106,7 @@ export class BoundedSocket {
   /** When the kernel last took a fragment, or had taken all. */
   #progressMs = 0;
   #isCorked = false;
-  /** A message without memory is being refused. Nothing is read meanwhile, so there is only one. */
+  /** A message waits for memory, or is being refused. Nothing else is read meanwhile. */
   #isOverdrawn = false;
   #isClosing = false;
 
@@ -286,12 +287,15 @@ export class BoundedSocket {
       this.#anonymousBytes += Math.max(bytes, socketChunkBytesMin);
       if (frame.isComplete) this.#anonymousFrames += 1;
     }
-    this.#account();
+    // `onMessage` follows, and charges the whole.
+    const endsMessage = frame.isComplete && frame.isFinal && !frame.isControl;
+    if (!endsMessage) this.#account();
   }
 
   async #onMessage(message: Buffer, isBinary: boolean): Promise<void> {
     if (isBinary) this.close(closeCodes.unsupportedData, 'Only text messages are accepted');
     const bytes = message.length + requestOverheadBytes;
+    const chargedBytes = Math.min(this.#arriving.bytes, bytes);
     this.#arrivingBytes = 0;
     this.#pendingCount += 1;
     this.#pendingBytes += bytes;
@@ -299,8 +303,13 @@ export class BoundedSocket {
     const charge = new Charge(this.#request.server.services.memory, this.#request.state);
     try {
       if (!this.isOpen) return;
-      if (this.#isRefusable(charge, bytes)) await this.#refuse(message);
-      else if (this.#admits(charge, bytes)) await this.#handlers.onMessage(message, charge);
+      charge.setInTransit(chargedBytes);
+      if (this.#isRefusable(charge, bytes)) return await this.#refuse(message);
+      const admitted = this.#admit(charge, bytes);
+      if (admitted !== true && !((await admitted) && this.isOpen)) return;
+      const served = this.#handlers.onMessage(message, charge);
+      if (admitted !== true) this.maybeResume();
+      await served;
     } catch (error) {
       this.fail(error);
     } finally {
@@ -324,32 +333,45 @@ export class BoundedSocket {
     this.#isOverdrawn = false;
   }
 
-  /** Charges input to the user. If it is too much, closes the socket and returns false. */
-  #admits(charge: Charge, bytes: number): boolean {
+  /** Charges input to the user. If it is too much, closes the socket and gives false. */
+  #admit(charge: Charge, bytes: number): Awaitable<boolean> {
     if (!this.#isAuthenticated) {
       const hasFewFrames = this.#anonymousFrames <= socketLoginFramesMax;
       if (hasFewFrames && this.#anonymousBytes <= pipelinedBytesMax) return true;
       this.close(closeCodes.policyViolation, 'Too much was sent before logging in');
       return false;
     }
-    const fits = charge.fits(bytes);
-    if (fits) charge.setInTransit(bytes);
-    else this.close(closeCodes.tryAgainLater, noMemoryError().message);
-    return fits;
+    if (!charge.fits(bytes)) return this.#waitForMemory(charge, bytes);
+    charge.setInTransit(bytes);
+    return true;
+  }
+
+  /** As over HTTP, input waits in the kernel while a burst of large requests drains. */
+  async #waitForMemory(charge: Charge, bytes: number): Promise<boolean> {
+    this.#isOverdrawn = true;
+    this.#feed.pause();
+    const fits = await charge.receiveSoon(bytes);
+    this.#isOverdrawn = false;
+    if (fits) return true;
+    this.close(closeCodes.tryAgainLater, noMemoryError().message);
+    this.#feed.end();
+    return false;
   }
 
   /** Stops reading while the socket holds much. */
   #account(): void {
+    if (this.#isOverdrawn) return;
     const fits =
       this.#isRefusable(this.#arriving, this.#arrivingBytes) ||
-      this.#admits(this.#arriving, this.#arrivingBytes);
+      this.#admit(this.#arriving, this.#arrivingBytes);
+    if (fits instanceof Promise) void fits.then((isCharged) => isCharged && this.#account());
     // One large request must not keep out the next, which may be what it waits for.
     const isFull = this.#isAuthenticated
       ? this.#pendingCount > 1 &&
         this.#pendingBytes > socketPendingBytesMax &&
         !this.#handlers.needsInput()
       : this.#pendingCount > 0;
-    if (isFull || !fits || this.#isOverdrawn) this.#feed.pause();
+    if (isFull || fits !== true) this.#feed.pause();
     else if (this.#feed.isPaused) this.#resume();
   }
 

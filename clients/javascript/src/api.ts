@@ -1,11 +1,17 @@
 // The types of libSQL's `Client`. They are declared here, so that an application needs no other
 // package. TypeScript accepts them wherever it expects those of `@libsql/client`.
 
-/** How integers are returned. With `number`, one beyond 2^53 throws a RangeError. */
+/**
+ * How integers are returned. With `number`, one beyond 2^53 throws a RangeError, unless its call
+ * has committed a write. It is then a bigint, so that the result is not lost.
+ */
 export type IntMode = 'number' | 'bigint' | 'string';
 
-/** `write` and `deferred` both take the writer. `read` reads from a snapshot. */
-export type TransactionMode = 'write' | 'read' | 'deferred';
+/**
+ * `write` and `deferred` both take the writer. `read` reads from a snapshot. `concurrent` holds
+ * nothing, and fails with `SQLITE_BUSY` if another write changes a result that it was given.
+ */
+export type TransactionMode = 'write' | 'read' | 'deferred' | 'concurrent';
 
 export type Value = null | string | number | bigint | ArrayBuffer;
 /** A number is bound as a float, a boolean as 1 or 0, and a Date as its milliseconds. */

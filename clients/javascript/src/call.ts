@@ -25,13 +25,20 @@ import {
   transactionClosed,
 } from './failure.ts';
 import { isReady, type Target } from './leader-finder.ts';
-import { type Pipeline, type Purpose, type Results, resultsFrom } from './pipeline.ts';
+import {
+  conflictIn,
+  type Pipeline,
+  type Purpose,
+  type Results,
+  resultsFrom,
+  type TransactionKind,
+} from './pipeline.ts';
 import type { Session } from './session.ts';
 import type { CallSocket } from './socket.ts';
 import type { Role } from './sockets.ts';
 import { Stopwatch, within } from './time.ts';
 
-/** No repeat begins later than this after the first failure. */
+/** A call gives up this long after its first failure, not counting attempts that have stalled. */
 const repeatMsMax = 30_000;
 /** The pause before a repeat doubles from the first to the second. */
 const [pauseMsMin, pauseMsMax] = [25, 500];
@@ -53,15 +60,17 @@ const noTurn: CallError = { code: 'UNREACHABLE', message: 'it waited for other c
 const noToken: CallError = { code: 'UNREACHABLE', message: 'it waited for the token function' };
 const dropped: CallError = { code: 'TRANSACTION_CLOSED', message: 'the node has dropped it' };
 
+const keepsTransaction = (purpose: Purpose): boolean => purpose === 'begin' || purpose === 'step';
+
 /** The socket that a call may take. The end of a transaction stays where its steps were. */
-const roles: Readonly<Partial<Record<Purpose, Role>>> = {
-  read: 'shared',
-  write: 'shared',
-  begin: 'transaction',
-  step: 'transaction',
+const roleOf = (purpose: Purpose, kind: TransactionKind): Role | undefined => {
+  if (keepsTransaction(purpose)) return kind === 'concurrent' ? 'concurrent' : 'transaction';
+  return purpose === 'read' || purpose === 'write' ? 'shared' : undefined;
 };
 
 export class Call {
+  /** Of its transaction, if it has one. */
+  readonly kind: TransactionKind;
   readonly #session: Session;
   readonly #pipeline: Pipeline;
   readonly #timeoutMs: number;
@@ -87,8 +96,9 @@ export class Call {
     this.#timeoutMs = timeoutMs;
     this.#key = session.nextKey();
     this.#needsMark = pipeline.purpose === 'write';
-    this.#role = roles[pipeline.purpose];
     const owner = pipeline.baton === undefined ? undefined : session.takeOwner(pipeline.baton);
+    this.kind = owner?.kind ?? pipeline.kind ?? 'writer';
+    this.#role = roleOf(pipeline.purpose, this.kind);
     this.#owner = owner?.credential;
     this.#held = owner?.socket;
   }
@@ -99,11 +109,15 @@ export class Call {
       return await this.#runAttempts();
     } finally {
       // Without results, only the end of the socket makes sure that its transaction is over.
-      this.#held?.close();
+      this.#held?.leave();
       const { purpose, baton } = this.#pipeline;
       // The rollback needs the login too.
       if (purpose === 'step' && baton !== undefined && this.#owner !== undefined)
-        this.#session.noteOwner(baton, { credential: this.#owner, socket: undefined });
+        this.#session.noteOwner(baton, {
+          credential: this.#owner,
+          socket: undefined,
+          kind: this.kind,
+        });
     }
   }
 
@@ -112,6 +126,7 @@ export class Call {
     let target = this.#heldTarget ?? (await this.#inTime(finder.current()));
     let last = noTurn;
     let sinceFailure: Stopwatch | undefined;
+    let stalledMs = 0;
     for (let pauseMs = pauseMsMin; target !== undefined; pauseMs *= 2) {
       const owner = this.#owner;
       const credential = await this.#inTime(
@@ -119,18 +134,22 @@ export class Call {
       );
       if (credential === undefined) return this.#afterTimeout(last === noTurn ? noToken : last);
       if (this.#isTooLateToBegin) break;
+      const { endpoint } = target;
+      const attemptAge = new Stopwatch();
       const result = await this.#attempt(target, credential);
-      if ('results' in result) return this.#afterResults(result, target.endpoint, credential);
+      if ('results' in result) return this.#afterResults(result, endpoint, credential);
       if (!result.isTemporary) return this.#afterRefusal(result);
       last = result;
+      // While one node kept the call waiting, no other was asked.
+      if (sinceFailure !== undefined && result.mayHaveRun) stalledMs += attemptAge.elapsedMs;
       sinceFailure ??= new Stopwatch();
-      finder.noteFailure(target.endpoint);
+      finder.noteFailure(endpoint);
       if (this.#remainingMs <= 0) break;
       report({
         kind: 'repeat',
         call: this.#pipeline.purpose,
         attempt: this.#attemptCount,
-        url: target.endpoint.url.origin,
+        url: endpoint.url.origin,
         code: result.code,
         elapsedMs: Math.round(this.#age.elapsedMs),
       });
@@ -138,7 +157,8 @@ export class Call {
       pauseMs = Math.min(pauseMs, pauseMsMax);
       await sleep(Math.max(0, Math.min(pauseMs * (1 - Math.random() / 2), this.#remainingMs)));
       target = this.#heldTarget ?? (await this.#inTime(finder.find(pauseMs / 2)));
-      if (sinceFailure.elapsedMs > repeatMsMax) break;
+      const hasNewLeader = target?.state === 'leader' && target.endpoint !== endpoint;
+      if (sinceFailure.elapsedMs - stalledMs > repeatMsMax && !hasNewLeader) break;
     }
     return this.#afterTimeout(last);
   }
@@ -185,7 +205,7 @@ export class Call {
       if (!this.#wasOverHttps) this.#role = undefined;
     }
     if (failure.mayHaveRun || this.#pipeline.baton === undefined) {
-      this.#held?.close();
+      this.#held?.leave();
       this.#held = undefined;
     }
     return failure;
@@ -217,7 +237,7 @@ export class Call {
     const role = this.#role;
     const socket =
       role && this.#session.sockets.take(role, endpoint, credential, this.#pipeline.body);
-    if (role === 'transaction') this.#held = socket;
+    if (role !== 'shared') this.#held = socket;
     return socket;
   }
 
@@ -256,13 +276,13 @@ export class Call {
     const socket = this.#held;
     this.#held = undefined;
     this.#owner = undefined;
-    const goesOn = roles[this.#pipeline.purpose] === 'transaction';
+    const goesOn = keepsTransaction(this.#pipeline.purpose);
     if (goesOn && results.baton) {
-      this.#session.noteOwner(results.baton, { credential, socket });
+      this.#session.noteOwner(results.baton, { credential, socket, kind: this.kind });
       return results;
     }
     socket?.release();
-    if (!goesOn) return results;
+    if (!goesOn || conflictIn(results) !== undefined) return results;
     // `@libsql/client` would run the rest of the transaction on a new stream.
     return this.#mark === undefined ? transactionClosed(dropped) : outcomeUnknown(dropped);
   }

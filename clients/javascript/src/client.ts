@@ -22,7 +22,8 @@ import {
   scriptRequest,
   statementFrom,
 } from './requests.ts';
-import { responseIn, resultIn, resultsIn } from './result-set.ts';
+import { type Integers, responseIn, resultIn, resultsIn } from './result-set.ts';
+import { claimConcurrentRun } from './retrying.ts';
 import { OpenTransaction } from './transaction.ts';
 
 export interface ClientOptions extends ConnectionOptions {
@@ -38,6 +39,7 @@ const optionNames: readonly string[] = [
   'key',
   'timeoutMs',
   'concurrency',
+  'keepForeignKeysPragma',
   'onEvent',
   'intMode',
 ] satisfies (keyof ClientOptions)[];
@@ -50,6 +52,7 @@ const optionNames: readonly string[] = [
  * a LibsqlError. Besides SQLite's codes, it may have:
  *
  * - `TRANSACTION_CLOSED`, `TRANSACTION_TIMEOUT`: nothing of it was committed. Run it again.
+ * - `TRANSACTION_COMMITTED`: the call came after `commit()`, and has not run.
  * - `TRANSACTION_TOO_LARGE`: nothing of it was committed, and it would fail again. Split it.
  * - `SQLITE_BUSY`, `UNREACHABLE`, `TLS_FAILED`: the call has changed nothing.
  * - `RESULT_LOST`: the write was applied, but its result was too long to keep for a repeat.
@@ -89,12 +92,14 @@ class ClusterClient implements Client {
 
   async execute(given: InStatement, args?: InArgs): Promise<ResultSet> {
     const statement = statementFrom(given, args);
-    const outcome = await this.#run(isQuery(statement.sql), executeRequest(statement));
-    return resultIn(outcome, this.#intMode);
+    const onlyReads = isQuery(statement.sql);
+    const outcome = await this.#run(onlyReads, executeRequest(statement));
+    return resultIn(outcome, this.#integersOf(onlyReads));
   }
 
   batch(given: readonly BatchStatement[], mode: TransactionMode = 'deferred') {
-    return this.#batch(given, mode, false);
+    // A batch never pauses, so it gains nothing from being concurrent.
+    return this.#batch(given, mode === 'concurrent' ? 'write' : mode, false);
   }
 
   migrate(given: readonly BatchStatement[]) {
@@ -107,7 +112,9 @@ class ClusterClient implements Client {
 
   async transaction(mode: TransactionMode = 'write'): Promise<Transaction> {
     if (this.closed) throw new LibsqlError(clientClosed);
-    return new OpenTransaction(this.#dispatcher, beginOf(mode), this.#intMode);
+    const begin = beginOf(mode);
+    const run = mode === 'read' ? undefined : claimConcurrentRun();
+    return new OpenTransaction(this.#dispatcher, run?.begin ?? begin, this.#intMode, run);
   }
 
   async sync(): Promise<never> {
@@ -132,8 +139,14 @@ class ClusterClient implements Client {
     const statements = Array.from(given, (one) => statementFrom(one));
     const frame = { begin: beginOf(mode), commits: true, disablesForeignKeys };
     const requests = batchRequests(statements, frame);
-    const onlyReads = mode !== 'write' && statements.every(({ sql }) => isQuery(sql));
-    return resultsIn(await this.#run(onlyReads, requests.json), requests, this.#intMode);
+    const onlyReads = statements.every(({ sql }) => isQuery(sql));
+    const outcome = await this.#run(onlyReads && mode !== 'write', requests.json);
+    return resultsIn(outcome, requests, this.#integersOf(onlyReads));
+  }
+
+  /** A write is committed by now. An error would deny that, and its rows cannot be read again. */
+  #integersOf(onlyReads: boolean): Integers {
+    return onlyReads || this.#intMode !== 'number' ? this.#intMode : 'exact';
   }
 
   #run(onlyReads: boolean, requests: string): Promise<Outcome> {

@@ -9,12 +9,16 @@ const primaryNames = `ERROR INTERNAL PERM ABORT BUSY LOCKED NOMEM READONLY INTER
 /** The same for the second byte of `SQLITE_CONSTRAINT_*`. */
 const constraintNames = `CHECK COMMITHOOK FOREIGNKEY FUNCTION NOTNULL PRIMARYKEY TRIGGER UNIQUE VTAB
   ROWID PINNED DATATYPE`.split(/\s+/);
+const detailNames: Readonly<Record<string, readonly string[]>> = {
+  CONSTRAINT: constraintNames,
+  BUSY: ['RECOVERY', 'SNAPSHOT'],
+};
 
 /** The codes of an error of SQLite, from the most specific one. Undefined for any other error. */
 export const sqliteCodesOf = (name: string) => {
   const [extendedCode, primary = '', detail = ''] = /^SQLITE_([A-Z]+)_?(\w*)$/.exec(name) ?? [];
   if (extendedCode === undefined) return undefined;
-  const secondByte = primary === 'CONSTRAINT' ? constraintNames.indexOf(detail) + 1 : 0;
+  const secondByte = (detailNames[primary]?.indexOf(detail) ?? -1) + 1;
   const rawCode = 256 * secondByte + primaryNames.indexOf(primary) + 1;
   return { code: `SQLITE_${primary}`, extendedCode, rawCode };
 };

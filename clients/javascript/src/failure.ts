@@ -7,6 +7,7 @@ import type { Loss, Reply } from './endpoint.ts';
 export interface CallError {
   readonly code: string;
   readonly message: string;
+  readonly extended_code?: string;
 }
 
 /** The failure of one attempt. It says nothing about earlier attempts of the same call. */

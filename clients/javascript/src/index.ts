@@ -17,4 +17,5 @@ export { type Connection, connection } from './connection.ts';
 export { LibsqlBatchError, LibsqlError } from './errors.ts';
 export { withExtendedCodes } from './extended-codes.ts';
 export type { ConnectionEvent, ConnectionOptions } from './options.ts';
-export { retrying } from './retrying.ts';
+export { parallelKysely, parallelPrisma } from './parallel.ts';
+export { concurrently, retrying } from './retrying.ts';

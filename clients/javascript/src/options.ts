@@ -53,8 +53,13 @@ export interface ConnectionOptions {
   readonly key?: Pem | undefined;
   /** The deadline of each call, with all its waits and repeats. 120,000 by default. */
   readonly timeoutMs?: number | undefined;
-  /** How many reads run at once outside transactions, and how many writes. 20 by default. */
+  /** How many reads run at once, how many writes, and how many transactions. 20 by default. */
   readonly concurrency?: number | undefined;
+  /**
+   * A call that is only `PRAGMA foreign_keys=OFF`, or `ON`, applies to all later calls. It is meant
+   * for a process that runs migrations and nothing else.
+   */
+  readonly keepForeignKeysPragma?: boolean | undefined;
   /** Is told of repeats, changes of leader, and failed handshakes. Its errors are ignored. */
   readonly onEvent?: ((event: ConnectionEvent) => unknown) | undefined;
 }
@@ -70,6 +75,7 @@ export interface Settings {
   readonly urls: readonly [URL, ...URL[]];
   readonly timeoutMs: number;
   readonly concurrency: number;
+  readonly keepForeignKeysPragma: boolean;
   /** Never throws. */
   readonly report: (event: ConnectionEvent) => void;
 }
@@ -79,6 +85,7 @@ export const settingsFrom = (options: ConnectionOptions): Settings => ({
   urls: urlsFrom(options.urls),
   timeoutMs: countFrom('timeoutMs', options.timeoutMs ?? defaultTimeoutMs),
   concurrency: countFrom('concurrency', options.concurrency ?? defaultConcurrency),
+  keepForeignKeysPragma: flagFrom('keepForeignKeysPragma', options.keepForeignKeysPragma ?? false),
   report: reporterFrom(options.onEvent),
 });
 
@@ -107,6 +114,11 @@ const urlFrom = (text: string): URL => {
 const countFrom = (name: string, value: number): number => {
   if (Number.isInteger(value) && value >= 1 && value <= countMax) return value;
   throw invalidOption(`"${name}" must be an integer from 1 to ${countMax}`);
+};
+
+const flagFrom = (name: string, value: boolean): boolean => {
+  if (typeof value === 'boolean') return value;
+  throw invalidOption(`"${name}" must be true or false`);
 };
 
 /** An error of the listener must not end a call, whose write may have been applied. */

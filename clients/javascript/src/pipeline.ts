@@ -9,11 +9,16 @@
  */
 export type Purpose = 'read' | 'write' | 'begin' | 'step' | 'commit' | 'rollback' | 'close';
 
+/** What a transaction holds between its calls: the writer, a snapshot, or nothing. */
+export type TransactionKind = 'writer' | 'snapshot' | 'concurrent';
+
 export interface Pipeline {
   /** JSON, which is sent unchanged. */
   readonly body: string;
   readonly baton: string | undefined;
   readonly purpose: Purpose;
+  /** Of the transaction that it begins. */
+  readonly kind?: TransactionKind | undefined;
 }
 
 /** The protocol's Error. */
@@ -59,6 +64,8 @@ export interface Results {
   readonly results: readonly StreamResult[];
   /** Null if the stream has ended. */
   readonly baton: string | null;
+  /** The pragmas of a stream that began from a state. */
+  readonly state?: string;
 }
 
 interface Statement {
@@ -85,11 +92,23 @@ export const pipelineOf = (purpose: Purpose, requests: string, baton?: string): 
 export const closingPipeline = (baton: string): Pipeline =>
   pipelineOf('rollback', '{"type":"execute","stmt":{"sql":"ROLLBACK"}}', baton);
 
+export const requestsIn = (body: string): readonly StreamRequest[] => JSON.parse(body).requests;
+
+const kinds: ReadonlyMap<string | undefined, TransactionKind> = new Map([
+  ['BEGIN TRANSACTION READONLY', 'snapshot'],
+  ['BEGIN CONCURRENT', 'concurrent'],
+]);
+
+export const kindOf = (begin: string | undefined): TransactionKind => kinds.get(begin) ?? 'writer';
+
 /** Recognizes what a request of `@libsql/client` for `/v2/pipeline` is for. */
 export const pipelineFrom = (body: string): Pipeline => {
   const parsed = JSON.parse(body) as { baton?: string | null; requests: readonly StreamRequest[] };
   const baton = parsed.baton ?? undefined;
-  return { body, baton, purpose: purposeOf(parsed.requests, baton !== undefined) };
+  const purpose = purposeOf(parsed.requests, baton !== undefined);
+  if (purpose !== 'begin') return { body, baton, purpose };
+  const first = parsed.requests.find(({ type }) => type !== 'store_sql');
+  return { body, baton, purpose, kind: kindOf((first?.batch?.steps[0] ?? first)?.stmt?.sql) };
 };
 
 /** If in doubt, it chooses the purpose that can change data. */
@@ -107,7 +126,8 @@ const onlyReads = ({ type, sql, stmt = { sql: sql ?? '' }, batch }: StreamReques
 
 /** What `@libsql/client` puts around a batch, unless that is to take the writer. */
 const framing = /^(?:BEGIN (?:DEFERRED|TRANSACTION READONLY)|COMMIT|ROLLBACK)$/;
-const firstWord = /^(?:\s|--.*\n|\/\*(?:[^*]|\*(?!\/))*\*\/)*(\w+)/;
+export const leadingComments = /^(?:\s|--.*\n|\/\*(?:[^*]|\*(?!\/))*\*\/)*/;
+const firstWord = new RegExp(`${leadingComments.source}(\\w+)`);
 
 /** A statement without `sql` names a stored text, which is examined where it is stored. */
 const isRead = ({ sql }: Statement): boolean =>
@@ -129,6 +149,15 @@ export const resultsFrom = (body: Buffer): Results | undefined => {
     return undefined;
   }
 };
+
+/** One for each statement of a request. It is null unless that has failed. */
+export const errorsOf = ({ error, response }: StreamResult): readonly (SqlError | null)[] =>
+  response?.result?.step_errors ?? [error ?? null];
+
+/** The error with which a concurrent transaction has ended, because what it saw has changed. */
+export const conflictIn = ({ results }: Results): SqlError | undefined =>
+  results.flatMap(errorsOf).find((error) => error?.extended_code === 'SQLITE_BUSY_SNAPSHOT') ??
+  undefined;
 
 /** What a node answers to a pipeline with the purpose `rollback`. */
 export const rolledBack: Results = {

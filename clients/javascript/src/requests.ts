@@ -38,13 +38,15 @@ const begins: ReadonlyMap<TransactionMode, string> = new Map([
   ['write', 'BEGIN IMMEDIATE'],
   ['read', 'BEGIN TRANSACTION READONLY'],
   ['deferred', 'BEGIN DEFERRED'],
+  ['concurrent', 'BEGIN CONCURRENT'],
 ]);
 
 /** @throws RangeError with the code `ARGS_INVALID` */
 export const beginOf = (mode: TransactionMode): string => {
   const begin = begins.get(mode);
   if (begin !== undefined) return begin;
-  throw invalid(RangeError, 'The mode of a transaction must be "write", "read" or "deferred"');
+  const modes = '"write", "read", "deferred" or "concurrent"';
+  throw invalid(RangeError, `The mode of a transaction must be ${modes}`);
 };
 
 /** @throws TypeError or RangeError with the code `ARGS_INVALID` */

@@ -6,6 +6,9 @@ import { LibsqlBatchError, LibsqlError } from './errors.ts';
 import type { EncodedValue, SqlError, StatementResult, StreamResponse } from './pipeline.ts';
 import type { BatchRequests } from './requests.ts';
 
+/** `exact` gives a number where that is exact, and otherwise a bigint. */
+export type Integers = IntMode | 'exact';
+
 const incomplete: SqlError = {
   code: 'OUTCOME_UNKNOWN',
   message: 'The response lacks a result, so it is not known what was applied',
@@ -25,7 +28,7 @@ export const responseIn = (outcome: Outcome, position = 0): StreamResponse => {
 };
 
 /** The result of a pipeline that begins with one statement. @throws LibsqlError; RangeError */
-export const resultIn = (outcome: Outcome, intMode: IntMode): ResultSet =>
+export const resultIn = (outcome: Outcome, intMode: Integers): ResultSet =>
   resultSetFrom(responseIn(outcome).result, intMode);
 
 /**
@@ -37,7 +40,7 @@ export const resultIn = (outcome: Outcome, intMode: IntMode): ResultSet =>
 export const resultsIn = (
   outcome: Outcome,
   { position, firstStep, count }: BatchRequests,
-  intMode: IntMode,
+  intMode: Integers,
   namesStatement = true,
 ): ResultSet[] => {
   const { step_results: results = [], step_errors: errors = [] } =
@@ -57,7 +60,7 @@ export const resultsIn = (
 
 const resultSetFrom = (
   result: Partial<StatementResult> | null | undefined,
-  intMode: IntMode,
+  intMode: Integers,
 ): ResultSet => {
   const { cols, rows, affected_row_count: changes = 0, last_insert_rowid: rowid } = result ?? {};
   if (cols === undefined || rows === undefined) throw new LibsqlError(incomplete);
@@ -106,7 +109,7 @@ const jsonOf = (value: Value): unknown => {
 };
 
 /** Of two columns with one name, the first has it. */
-const rowFrom = (values: readonly EncodedValue[], names: readonly string[], intMode: IntMode) => {
+const rowFrom = (values: readonly EncodedValue[], names: readonly string[], intMode: Integers) => {
   const row = Object.defineProperty({}, 'length', { value: values.length }) as Row;
   for (const [at, encoded] of values.entries()) {
     const value = valueFrom(encoded, intMode);
@@ -121,7 +124,7 @@ const rowFrom = (values: readonly EncodedValue[], names: readonly string[], intM
 
 const ordinary = { enumerable: true, configurable: true, writable: true };
 
-const valueFrom = (encoded: EncodedValue, intMode: IntMode): Value => {
+const valueFrom = (encoded: EncodedValue, intMode: Integers): Value => {
   if (encoded.type === 'null') return null;
   // A small Buffer is a view of a pool, which holds other data too.
   if (encoded.type === 'blob') return new Uint8Array(Buffer.from(encoded.base64, 'base64')).buffer;
@@ -129,6 +132,7 @@ const valueFrom = (encoded: EncodedValue, intMode: IntMode): Value => {
   if (intMode === 'bigint') return BigInt(encoded.value);
   const number = Number(encoded.value);
   if (Number.isSafeInteger(number)) return number;
+  if (intMode === 'exact') return BigInt(encoded.value);
   const message = `The result has an integer that is too large for a number; set intMode to 'bigint'`;
   throw Object.assign(new RangeError(message), { code: 'INTEGER_TOO_LARGE' });
 };

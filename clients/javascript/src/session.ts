@@ -5,6 +5,7 @@ import type { Credential, Credentials } from './credentials.ts';
 import { Endpoint, type Reply } from './endpoint.ts';
 import { LeaderFinder } from './leader-finder.ts';
 import type { Settings } from './options.ts';
+import type { TransactionKind } from './pipeline.ts';
 import { randomText } from './random.ts';
 import type { CallSocket } from './socket.ts';
 import { Sockets } from './sockets.ts';
@@ -21,6 +22,7 @@ export interface Owner {
   readonly credential: Credential;
   /** The transaction holds it, and ends with it. */
   readonly socket: CallSocket | undefined;
+  readonly kind: TransactionKind;
 }
 
 export class Session {
@@ -75,9 +77,11 @@ export class Session {
   }
 
   noteOwner(baton: string, owner: Owner): void {
+    // Only streams without a transaction, as after a failed BEGIN, can have the same baton.
+    this.#owners.get(baton)?.socket?.release();
     this.#owners.set(baton, owner);
     if (this.#owners.size <= transactionsMax) return;
     const [oldest = ''] = this.#owners.keys();
-    this.takeOwner(oldest)?.socket?.close();
+    this.takeOwner(oldest)?.socket?.leave();
   }
 }

@@ -28,6 +28,12 @@ const bytesPerTickMin = 64 * 1024;
 /** What a node counts for each call besides its text. */
 const callOverheadBytes = 1024;
 
+/**
+ * Some proxies close each socket after 30 s, whatever it carries. So nothing new starts on one
+ * after the second of these, and a successor is opened after the first.
+ */
+const [renewalMs, ageMsMax] = [15_000, 20_000];
+
 /** The first line of a message from the server. */
 interface Head {
   readonly id?: number;
@@ -50,30 +56,36 @@ export interface HandshakeFailure {
   readonly reason: string;
 }
 
+export interface SocketOptions {
+  /** How many transactions may hold it at once. */
+  readonly holdersMax: number;
+  readonly onOpen: () => void;
+  /** Called once and later, with a failure if the handshake has failed. */
+  readonly onEnd: (failure: HandshakeFailure | undefined) => void;
+}
+
 export class CallSocket {
   readonly endpoint: Endpoint;
   readonly credential: Credential;
   readonly #socket: WebSocket;
-  readonly #onEnd: (failure: HandshakeFailure | undefined) => void;
+  readonly #options: SocketOptions;
+  readonly #age = new Stopwatch();
   readonly #ticker: NodeJS.Timeout;
   readonly #calls = new Map<number, PendingCall>();
   #connection: TLSSocket | undefined;
   #state: 'opening' | 'open' | 'retired' | 'ended' = 'opening';
-  #isHeld = false;
+  #holderCount = 0;
+  #isRenewed = false;
   #lastId = 0;
   #unansweredBytes = 0;
   #silence = new Stopwatch();
   #silentTicks = 0;
 
-  /** Begins the handshake. `onEnd` is called once and later, with a failure if that has failed. */
-  constructor(
-    endpoint: Endpoint,
-    credential: Credential,
-    onEnd: (failure: HandshakeFailure | undefined) => void,
-  ) {
+  /** Begins the handshake. */
+  constructor(endpoint: Endpoint, credential: Credential, given: SocketOptions) {
     this.endpoint = endpoint;
     this.credential = credential;
-    this.#onEnd = onEnd;
+    this.#options = given;
     // The types of ws lack `closeTimeout`, whose timer would keep Node.js running for 30 s.
     const options = {
       ...credential.tls,
@@ -91,6 +103,7 @@ export class CallSocket {
       .on('open', () => {
         this.#state = 'open';
         this.#noteSign();
+        given.onOpen();
       })
       .on('message', (message: Buffer) => this.#receive(message))
       .on('pong', () => this.#noteSign())
@@ -110,7 +123,15 @@ export class CallSocket {
 
   /** Something new may start on it. No timer runs in a frozen process, so this reads the clock. */
   get isAvailable(): boolean {
-    return this.#state === 'open' && !this.#isHeld && this.isOpen && this.silentMs <= idleMsMax;
+    if (this.#state !== 'open' || this.#holderCount >= this.#options.holdersMax) return false;
+    return this.isOpen && this.silentMs <= idleMsMax && this.#age.elapsedMs < ageMsMax;
+  }
+
+  /** True once, when it is time to open a successor. */
+  takeRenewal(): boolean {
+    if (this.#isRenewed || this.#age.elapsedMs < renewalMs) return false;
+    this.#isRenewed = true;
+    return true;
   }
 
   /** False once a ping is overdue. */
@@ -128,18 +149,24 @@ export class CallSocket {
     return this.#unansweredBytes + this.#calls.size * callOverheadBytes;
   }
 
-  /** Reserves it for one transaction. */
+  /** Keeps it open for one more transaction. */
   hold(): void {
-    this.#isHeld = true;
+    this.#holderCount += 1;
   }
 
-  /** Call it only if the server has said that the transaction is over. Otherwise, call `close`. */
+  /** Call it only if the server has said that the transaction is over. Otherwise, call `leave`. */
   release(): void {
-    this.#isHeld = false;
+    this.#holderCount -= 1;
     this.#closeIfRetired();
   }
 
-  /** Closes it after its last call and its transaction. */
+  /** Gives up a transaction that may be open. It ends with the socket, after any others on it. */
+  leave(): void {
+    this.retire();
+    this.release();
+  }
+
+  /** Closes it after its last call and its last transaction. */
   retire(): void {
     if (this.#state === 'opening') this.#end('', undefined);
     if (this.#state === 'open') this.#state = 'retired';
@@ -167,7 +194,7 @@ export class CallSocket {
     return { result, wasSent: true, abandon };
   }
 
-  /** Its calls are lost, and the server rolls its transaction back. */
+  /** Its calls are lost, and the server rolls its transactions back. */
   close(reason = 'the client has closed the socket', status?: number): void {
     this.#end(reason, this.isOpening ? { status, reason } : undefined);
   }
@@ -178,7 +205,7 @@ export class CallSocket {
     clearInterval(this.#ticker);
     this.#socket.terminate();
     for (const id of this.#calls.keys()) this.#settle(id, this.#lossOf(reason));
-    this.#onEnd(failure);
+    this.#options.onEnd(failure);
   }
 
   /**
@@ -245,7 +272,8 @@ export class CallSocket {
   }
 
   #closeIfRetired(): void {
-    if (this.#state === 'retired' && this.#calls.size === 0 && !this.#isHeld) this.close();
+    if (this.#state === 'retired' && this.#calls.size === 0 && this.#holderCount === 0)
+      this.close();
   }
 
   /** A path can lose one connection and serve all others, so asking who leads would not show it. */
@@ -255,7 +283,7 @@ export class CallSocket {
     if (this.isOpening) {
       if (ticks * tickMs >= connectMsMax) this.close(`no handshake in ${connectMsMax} ms`);
     } else if (this.#calls.size === 0) {
-      if (!this.#isHeld && this.silentMs > idleMsMax) this.close();
+      if (this.#holderCount === 0 && this.silentMs > idleMsMax) this.close();
     } else if (ticks >= silentTicksMax + this.#unansweredBytes / bytesPerTickMin) {
       this.close('the socket has stalled');
     } else if (ticks === pingTicks && this.isOpen) {

@@ -10,8 +10,12 @@ import { Stopwatch } from './time.ts';
 /**
  * - `shared`: carries the calls outside transactions
  * - `transaction`: carries one transaction at a time, so that its COMMIT waits behind nothing
+ * - `concurrent`: carries many concurrent transactions, whose steps then share its system calls
  */
-export type Role = 'shared' | 'transaction';
+export type Role = 'shared' | 'transaction' | 'concurrent';
+
+/** A node keeps four times this many transactions for a socket, and then drops the oldest. */
+const concurrentMax = 256;
 
 /** Of each role. A token function may have a token for each of many users. */
 const socketsMax = 20;
@@ -36,7 +40,11 @@ const serves = (socket: CallSocket, endpoint: Endpoint, { token, tls }: Credenti
 
 export class Sockets {
   readonly #report: Settings['report'];
-  readonly #sockets = { shared: new Set<CallSocket>(), transaction: new Set<CallSocket>() };
+  readonly #sockets: Readonly<Record<Role, Set<CallSocket>>> = {
+    shared: new Set(),
+    transaction: new Set(),
+    concurrent: new Set(),
+  };
   /** Since each of the latest tokens was used, the oldest first. */
   readonly #uses = new Map<string | undefined, Stopwatch>();
   readonly #pauses = new Map<Endpoint, { readonly ms: number; readonly age: Stopwatch }>();
@@ -56,8 +64,10 @@ export class Sockets {
     if (!fits(body)) return undefined;
     for (const socket of this.#sockets[role]) {
       if (!serves(socket, endpoint, credential) || !socket.isAvailable) continue;
-      if (role === 'transaction') socket.hold();
-      return socket.loadBytes < loadBytesMax ? socket : undefined;
+      if (socket.loadBytes >= loadBytesMax) return undefined;
+      if (role !== 'shared') socket.hold();
+      if (socket.takeRenewal()) this.#maybeOpen(role, endpoint, credential, socket);
+      return socket;
     }
     return undefined;
   }
@@ -71,32 +81,47 @@ export class Sockets {
     this.#uses.delete(credential.token);
     this.#uses.set(credential.token, new Stopwatch());
     if (this.#uses.size > socketsMax) this.#uses.delete(this.#uses.keys().next().value);
-    const pause = this.#pauses.get(endpoint);
-    if (!isBusy || this.#isClosed || (pause && pause.age.elapsedMs < pause.ms)) return;
-    const sockets = this.#sockets[role];
-    for (const socket of sockets) {
+    if (!isBusy) return;
+    for (const socket of this.#sockets[role]) {
       if (serves(socket, endpoint, credential) && (socket.isOpening || socket.isAvailable)) return;
     }
-    if (sockets.size < socketsMax) this.#open(sockets, endpoint, credential);
-    // An application may never end a transaction.
-    else for (const socket of sockets) if (socket.silentMs > forgottenMs) socket.close();
+    this.#maybeOpen(role, endpoint, credential);
   }
 
-  /** Each socket closes after its last call and its transaction. */
+  /** Each socket closes after its last call and its last transaction. */
   close(): void {
     this.#isClosed = true;
-    for (const socket of [...this.#sockets.shared, ...this.#sockets.transaction]) socket.retire();
+    for (const sockets of Object.values(this.#sockets))
+      for (const socket of sockets) socket.retire();
   }
 
-  #open(sockets: Set<CallSocket>, endpoint: Endpoint, credential: Credential): void {
+  /** @param predecessor retires when the new socket is open, so that no call lacks one meanwhile */
+  #maybeOpen(
+    role: Role,
+    endpoint: Endpoint,
+    credential: Credential,
+    predecessor?: CallSocket,
+  ): void {
+    const pause = this.#pauses.get(endpoint);
+    if (this.#isClosed || (pause && pause.age.elapsedMs < pause.ms)) return;
+    const sockets = this.#sockets[role];
+    if (sockets.size >= (predecessor === undefined ? socketsMax : 2 * socketsMax)) {
+      // An application may never end a transaction.
+      for (const socket of sockets) if (socket.silentMs > forgottenMs) socket.close();
+      return;
+    }
     try {
-      const socket: CallSocket = new CallSocket(endpoint, credential, (failure) => {
-        sockets.delete(socket);
-        if (failure !== undefined) this.#pause(endpoint, failure);
+      const socket: CallSocket = new CallSocket(endpoint, credential, {
+        holdersMax: role === 'concurrent' ? concurrentMax : 1,
+        onOpen: () => predecessor?.retire(),
+        onEnd: (failure) => {
+          sockets.delete(socket);
+          if (failure !== undefined) this.#pause(endpoint, failure);
+        },
       });
       sockets.add(socket);
     } catch (error) {
-      // The call has succeeded, whatever a runtime or a library makes of the handshake.
+      // No call may fail, whatever a runtime or a library makes of the handshake.
       this.#pause(endpoint, { reason: String(error) });
     }
   }

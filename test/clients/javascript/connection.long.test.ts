@@ -299,7 +299,10 @@ for (const { name, connect, hasSocket } of variants)
         await assert.rejects(db.executeMultiple(`${insert('retried')}; CREATE TABLE t (id)`));
         await useAfterRollback();
       };
-      for (const work of [useAfterCommit, writeBeforeLoss, halfScriptBeforeLoss])
+      const isOwn = connect === functions.createClient;
+      const afterCommit = isOwn ? 'TRANSACTION_COMMITTED' : 'TRANSACTION_CLOSED';
+      await assert.rejects(retrying(useAfterCommit), { code: afterCommit });
+      for (const work of [writeBeforeLoss, halfScriptBeforeLoss])
         await assert.rejects(retrying(work), { code: 'TRANSACTION_CLOSED' });
 
       // The token function holds the write until `retrying` has ended.

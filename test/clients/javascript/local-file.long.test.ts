@@ -112,7 +112,7 @@ const action = fc.oneof(
     mode,
   ),
   call('migrate', statements),
-  // In a batch, a local file would roll back for such a result.
+  // In a batch that writes, a local file would roll back for such a result.
   call('execute', withArgs('SELECT ?', fc.constantFrom(2n ** 53n, 2n ** 63n - 1n, -(2n ** 63n)))),
   fc.record({
     method: fc.constant('transaction'),
@@ -149,6 +149,8 @@ const describeResult = (result: ResultSet, sql: string) => {
 const describeError = (error: LibsqlBatchError) => {
   const { name, code, extendedCode, rawCode, statementIndex } = error;
   if (error instanceof RangeError) return name;
+  // A local file has one code for a call after either end of a transaction.
+  if (code === 'TRANSACTION_COMMITTED') return { name, code: 'TRANSACTION_CLOSED' };
   if (!code.startsWith('SQLITE_')) return { name, code };
   const message = error.message.replace(`${code}: ${code}: `, `${code}: `);
   return { name, code, extendedCode, rawCode, statementIndex, message };

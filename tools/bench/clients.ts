@@ -35,6 +35,8 @@ interface Job {
   readonly workload: string;
   /** How many calls are in progress at once. */
   readonly loops?: number;
+  /** The schema has a full-text table meanwhile. */
+  readonly hasFullText?: boolean;
   /** The clients of rates.mjs that run it, if not all do. */
   readonly clients?: readonly string[];
 }
@@ -44,6 +46,8 @@ interface Run {
   readonly ms: number;
   readonly cpuMs: number;
   readonly count: number;
+  /** How often `concurrently` has called a function again. */
+  readonly reruns: number;
   /** For all calls: of the leader's `processKinds`, and then of the followers. */
   readonly serverMicroseconds: readonly number[];
 }
@@ -58,7 +62,7 @@ interface Subject {
 }
 
 /** Of one subject, for one call. `ratio` says how many times as fast it is as the first. */
-interface Figures extends Omit<Run, 'count'> {
+interface Figures extends Omit<Run, 'count' | 'reruns'> {
   readonly ratio: number;
 }
 
@@ -94,6 +98,23 @@ const javascriptJobs: readonly Job[] = [
   ].map((job) => ({ ...job, clients: ownClients })),
 ];
 
+const orders = { workload: 'order', loops: 16 };
+const concurrentJobs: readonly Job[] = [
+  { name: 'TPC-B, 1 client', workload: 'tpcb' },
+  { name: 'TPC-B, 8 clients', workload: 'tpcb', loops: 8 },
+  { name: 'TPC-B, 32 clients', workload: 'tpcb', loops: 32 },
+  { name: 'TPC-B, 16 clients that pause for 10 ms', workload: 'paused tpcb', loops: 16 },
+  { ...orders, name: 'An order with three lines, 16 clients' },
+  { ...orders, name: 'Those orders, with 1% of ordinary inserts', workload: 'mixed order' },
+  {
+    ...orders,
+    name: 'Those orders, with a full-text table in the schema',
+    hasFullText: true,
+    clients: ['createClient', 'concurrently'],
+  },
+  { name: '8 clients that read and then write one row', workload: 'counter', loops: 8 },
+];
+
 const pythonJobs: readonly Job[] = [
   { name: 'A read by key', workload: 'read' },
   { name: 'A transaction of five statements', workload: 'transaction' },
@@ -111,6 +132,7 @@ export async function* compareClients(
 ): AsyncGenerator<Comparison> {
   for (const [language, allJobs, startSubjects] of [
     ['JavaScript', javascriptJobs, startJavascript],
+    ['Concurrent transactions', concurrentJobs, startConcurrent],
     ['Stock client over HTTPS', statementJobs, startStock('https')],
     ['Stock client over wss', statementJobs, startStock('wss')],
     ['Python', pythonJobs, startPython],
@@ -144,9 +166,23 @@ const startJavascript = async (deployments: readonly Deployment[], { postgres }:
     ...(await Promise.all(connections)),
     await startSubject('`createClient`', [...rates, 'createClient'], own),
     await startAtLeader('Bare client', 'bare', 'wss', own),
-    ...(postgres === undefined
-      ? []
-      : [await startSubject('PostgreSQL', [...rates, 'postgres'], postgres)]),
+    ...(await startPostgres(postgres)),
+  ];
+};
+
+const startPostgres = async (url: string | undefined) =>
+  url === undefined ? [] : [await startSubject('PostgreSQL', [...rates, 'postgres'], url)];
+
+/** Ordinary transactions on each cluster come first, so that the others are compared with them. */
+const startConcurrent = async (deployments: readonly Deployment[], { postgres }: ClientOptions) => {
+  const own = deployments.at(-1) ?? assert.fail();
+  const ordinary = deployments.map((one) =>
+    startSubject(`Ordinary ones of ${one.build.name}`, [...rates, 'createClient'], one),
+  );
+  return [
+    ...(await Promise.all(ordinary)),
+    await startSubject('`concurrently`', [...rates, 'concurrently'], own),
+    ...(await startPostgres(postgres)),
   ];
 };
 
@@ -214,6 +250,11 @@ const serverTimesPerCall = (runs: readonly Run[]): readonly number[] => {
   );
 };
 
+const describeConflicts = (runs: readonly Run[]): string => {
+  const share = sumOf(runs.map(({ reruns }) => reruns)) / sumOf(runs.map(({ count }) => count));
+  return ` (${(100 * share).toFixed(1)}% conflict)`;
+};
+
 const takesPart = ({ client = '' }: Subject, job: Job): boolean =>
   job.clients?.includes(client) ?? true;
 
@@ -260,6 +301,7 @@ async function* measureJobs(
             ratio: medianRatio(timesOf(cells[0]?.runs), timesOf(runs)),
           },
     );
-    yield { name: job.name, figures };
+    const concurrent = cells.find(({ subject }) => subject.client === 'concurrently');
+    yield { name: job.name + (concurrent ? describeConflicts(concurrent.runs) : ''), figures };
   }
 }

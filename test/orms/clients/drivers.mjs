@@ -2,9 +2,26 @@
 import { createClient } from '@libsql/client';
 import pg from 'pg';
 
-/** `config` is that of @libsql/client, or `{ client }`. */
-export const connectLibsql = (config) => {
+const eachOf = (statements) => async (execute) => {
+  for (const one of statements) await execute(one);
+};
+
+/**
+ * @param config that of @libsql/client, or `{ client }`
+ * @param around calls the function of each interactive transaction, as `concurrently` does
+ */
+export const connectLibsql = (config, around = (transaction) => transaction()) => {
   const db = config.client ?? createClient(config);
+  const interact = (work) =>
+    around(async () => {
+      const tx = await db.transaction('write');
+      try {
+        await work((one) => tx.execute(one));
+        await tx.commit();
+      } finally {
+        tx.close();
+      }
+    });
   return {
     config,
     execute: (statement) => db.execute(statement),
@@ -14,15 +31,8 @@ export const connectLibsql = (config) => {
       await tx.commit();
     },
     batch: (statements) => db.batch(statements, 'write'),
-    transaction: async (statements) => {
-      const tx = await db.transaction('write');
-      try {
-        for (const one of statements) await tx.execute(one);
-        await tx.commit();
-      } finally {
-        tx.close();
-      }
-    },
+    transaction: (statements) => interact(eachOf(statements)),
+    interact,
   };
 };
 
@@ -32,17 +42,18 @@ const withNumberedParameters = (sql) => {
 };
 
 export const connectPostgres = (connectionString) => {
-  const pool = new pg.Pool({ connectionString, idleTimeoutMillis: 0, max: 16 });
-  const transaction = async (statements) => {
+  const pool = new pg.Pool({ connectionString, idleTimeoutMillis: 0, max: 32 });
+  const interact = async (work) => {
     const client = await pool.connect();
     try {
       await client.query('BEGIN');
-      for (const { sql, args } of statements) await client.query(withNumberedParameters(sql), args);
+      await work(({ sql, args }) => client.query(withNumberedParameters(sql), args));
       await client.query('COMMIT');
     } finally {
       client.release();
     }
   };
   const execute = ({ sql, args }) => pool.query(withNumberedParameters(sql), args);
-  return { execute, batch: transaction, transaction };
+  const transaction = (statements) => interact(eachOf(statements));
+  return { execute, batch: transaction, transaction, interact };
 };

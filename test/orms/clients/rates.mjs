@@ -2,6 +2,7 @@
 import { createInterface } from 'node:readline';
 import { setTimeout } from 'node:timers/promises';
 import { connectBare } from '../../../tools/bench/bare-client.ts';
+import { contentionSetup, contentionWorkloads, fullText } from './contention.mjs';
 import { connectLibsql, connectPostgres } from './drivers.mjs';
 import { pageSetup, pages } from './pages.mjs';
 import { drawTransaction, setupOf, statement } from './tpcb-statements.mjs';
@@ -13,9 +14,21 @@ const accounts = 100_000;
 
 const importOwn = () => import(`${process.env.CLIENT_SOURCES}/javascript/src/index.ts`);
 const options = { urls, token, ca, concurrency };
+/** How often `concurrently` has called a function again, in this job. */
+let reruns = 0;
 const clients = {
   connection: async () => connectLibsql((await importOwn()).connection(options)),
   createClient: async () => connectLibsql({ client: (await importOwn()).createClient(options) }),
+  concurrently: async () => {
+    const { createClient, concurrently } = await importOwn();
+    return connectLibsql({ client: createClient(options) }, (transaction) => {
+      let calls = 0;
+      return concurrently(() => {
+        if (calls++ > 0) reruns += 1;
+        return transaction();
+      });
+    });
+  },
   stock: () => connectLibsql({ url, authToken: token, concurrency }),
   bare: () => connectBare(url, token),
   postgres: () => connectPostgres(process.env.POSTGRES_URL),
@@ -28,6 +41,7 @@ const setup = [
   `CREATE TABLE rates (id ${key} PRIMARY KEY, n INT)`,
   'INSERT INTO rates (n) VALUES (0)',
   ...setupOf(accounts),
+  ...contentionSetup(key),
   ...(client === 'postgres' ? [] : pageSetup),
 ];
 for (const sql of setup) await db.execute(statement(sql));
@@ -42,15 +56,21 @@ const workloads = {
   tpcb: () => db.transaction(drawTransaction(accounts, 'statements')),
   'db.batch': () => db.batch(inserts),
   'tx.batch': () => db.batchInTransaction(inserts),
+  ...contentionWorkloads(db, accounts, client === 'postgres'),
 };
 
-const runJob = async ({ workload, loops = 1, seconds }) => {
+const runJob = async ({ workload, loops = 1, seconds, hasFullText }) => {
+  if (hasFullText) {
+    await db.execute(fullText.create);
+    return runJob({ workload, loops, seconds }).finally(() => db.execute(fullText.drop));
+  }
   if (workload === 'rare')
     return setTimeout(5000).then(() => runJob({ workload: 'read', seconds: 0 }));
   workloads[workload] ??= await pages[workload](db.config);
   const startMs = performance.now();
   const startCpu = process.cpuUsage();
   let count = 0;
+  reruns = 0;
   const loop = async () => {
     do {
       await workloads[workload]();
@@ -63,6 +83,7 @@ const runJob = async ({ workload, loops = 1, seconds }) => {
     ms: (performance.now() - startMs) / count,
     cpuMs: (user + system) / 1000 / count,
     count,
+    reruns,
   };
 };
 

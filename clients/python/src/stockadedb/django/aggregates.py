@@ -7,34 +7,49 @@ def _variance(value: str, clause: str, lost_degrees: int) -> str:
     """Takes two passes over a JSON array of the values.
 
     The difference of two sums of squares would cancel to noise if the values are close together.
-    Subtracting the first value also keeps integers beyond 2^53 exact.
+    Subtracting the least value also keeps integers beyond 2^53 exact. The mean has a table of its
+    own, because SQLite would compute it again for each value.
     """
     count = f"count({value}) {clause}"
+    values = f"'[' || group_concat(nullif(quote({value}), 'NULL')) {clause} || ']'"
+    deviation = "(value - _least - _mean)"
     deviations = (
-        "WITH _list (_json) AS MATERIALIZED "
-        f"(SELECT '[' || group_concat(nullif(quote({value}), 'NULL')) {clause} || ']'), "
-        "_values (_v) AS MATERIALIZED "
-        "(SELECT value FROM _list, json_each(_json)), "
-        "_shifted (_d) AS (SELECT _v - (SELECT _v FROM _values LIMIT 1) FROM _values) "
-        "SELECT avg(pow(_d - (SELECT avg(_d) FROM _shifted), 2)) FROM _shifted"
+        f"WITH _list (_json, _least) AS MATERIALIZED (SELECT {values}, min({value}) {clause}), "
+        "_centered AS MATERIALIZED "
+        "(SELECT *, (SELECT avg(value - _least) FROM json_each(_json)) AS _mean FROM _list) "
+        f"SELECT avg({deviation} * {deviation}) FROM _centered, json_each(_json)"
     )
     # The counts make the statement an aggregate even if the value refers to no column.
     return f"({deviations}) * (1.0 * {count} / nullif({count} - {lost_degrees}, 0))"
 
 
-def _bitwise(function: str) -> Callable[[str, str], str]:
-    return lambda value, clause: " | ".join(
-        f"(({function}({value} >> {bit} & 1) {clause} & 1) << {bit})" for bit in range(64)
-    )
+def _bitwise(condition: str) -> Callable[[str, str], str]:
+    """A bit is set if the number of values that have it meets the condition.
+
+    Each half of a sum counts one bit, and SQLite computes equal aggregates once.
+    """
+
+    def sql(value: str, clause: str) -> str:
+        def is_set(bit: int) -> str:
+            halves = f"sum({value} >> {bit % 32} & {2**32 + 1}) {clause}"
+            ones = f"({halves} >> {bit // 32 * 32} & {2**32 - 1})"
+            return condition.format(ones=ones, all=f"count({value}) {clause}")
+
+        return " | ".join(f"(({is_set(bit)}) << {bit})" for bit in range(64))
+
+    return sql
 
 
 FUNCTIONS: dict[str, Callable[[str, str], str]] = {
     "ANY_VALUE": lambda value, clause: f"min({value}) {clause}",
-    "BIT_AND": _bitwise("min"),
-    "BIT_OR": _bitwise("max"),
-    "BIT_XOR": _bitwise("sum"),
+    "BIT_AND": _bitwise("{ones} = {all}"),
+    "BIT_OR": _bitwise("{ones} > 0"),
+    "BIT_XOR": _bitwise("{ones} & 1"),
     "STDDEV_POP": lambda value, clause: f"sqrt({_variance(value, clause, 0)})",
     "STDDEV_SAMP": lambda value, clause: f"sqrt({_variance(value, clause, 1)})",
     "VAR_POP": lambda value, clause: _variance(value, clause, 0),
     "VAR_SAMP": lambda value, clause: _variance(value, clause, 1),
 }
+
+#: The SQL of these aggregates in a subquery.
+SUBQUERIES = {"STDDEV_POP", "STDDEV_SAMP", "VAR_POP", "VAR_SAMP"}

@@ -69,20 +69,25 @@ def _microseconds(moment: str) -> str:
     return f"((unixepoch({_whole(moment)}) + {_EPOCH_SECONDS}) * 1000000 + {_fraction(moment)})"
 
 
+def split_zone(zone: str) -> tuple[str, int]:
+    """For one such as `UTC+05:30`, its name, which may be empty, and the seconds that it adds."""
+    name, sign, delta = split_tzname_delta(zone)
+    hours, minutes = map(int, (delta or "0:0").split(":"))
+    return name, (-1 if sign == "-" else 1) * (3600 * hours + 60 * minutes)
+
+
 def _local(moment: str, zone: str | None, stored_zone: str | None) -> str:
-    """The whole seconds of a stored datetime, on the clocks of `zone`."""
+    """The arguments of a date function for a stored datetime's whole seconds, in `zone`."""
     whole = _whole(moment)
     if zone is None or stored_zone is None or zone == stored_zone:
         return whole
-    name, sign, delta = split_tzname_delta(zone)
-    seconds = f"unixepoch({whole})"
-    if delta:
-        hours, minutes = map(int, delta.split(":"))
-        seconds = f"({seconds} {sign} {3600 * hours + 60 * minutes})"
+    name, shift_seconds = split_zone(zone)
+    offset = str(shift_seconds)
     if name and name != stored_zone:
-        seconds = f"({seconds} - {offset_at_local_time(stored_zone, seconds)})"
-        seconds = f"({seconds} + {offset_at_utc(name, seconds)})"
-    return f"datetime({seconds}, 'unixepoch')"
+        seconds, year = f"unixepoch({whole})", f"substr({moment}, 1, 4)"
+        offset += f" - {offset_at_local_time(stored_zone, f'({seconds} + {offset})', year)}"
+        offset += f" + {offset_at_utc(name, f'({seconds} + {offset})', year)}"
+    return f"{whole}, ({offset}) || ' seconds'"
 
 
 def _datetime_extract(unit: Constant, moment: str, zone: Constant, stored_zone: Constant) -> str:

@@ -5,6 +5,8 @@ import sqlite3
 import django
 from django.db.backends.sqlite3 import features
 
+from .lists import PARAMETERS_MAX
+
 _SKIPS = {
     "NotSupportedError: the server has no hash functions.": {
         f"db_functions.text.test_{name.lower()}.{name}Tests.{test}"
@@ -37,7 +39,7 @@ class DatabaseFeatures(features.DatabaseFeatures):
 
     @property
     def max_query_params(self) -> int:
-        return int(super().max_query_params) if self.connection.is_local else 32_766
+        return int(super().max_query_params) if self.connection.is_local else PARAMETERS_MAX
 
     @property
     def supports_aggregate_order_by_clause(self) -> bool:

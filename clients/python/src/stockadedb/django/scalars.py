@@ -4,6 +4,8 @@ from collections.abc import Callable
 
 from .refusal import refusing_sql
 
+_PIECE_CHARACTERS = 16
+
 
 def _whole_text(text: str) -> str:
     """SQLite's `length` and `substr` stop at the first null character."""
@@ -30,10 +32,18 @@ def _rpad(text: str, length: str, fill: str) -> str:
 
 
 def _reverse(text: str) -> str:
+    """A step of a recursion costs far more than a character, so each reverses a piece."""
+
+    def piece(rest: str) -> str:
+        characters = (f"substr({rest}, {at}, 1)" for at in range(_PIECE_CHARACTERS, 0, -1))
+        return f"concat({', '.join(characters)})"
+
     return (
-        f"WITH RECURSIVE _reversal (_rest, _done) AS (SELECT {_whole_text(text)}, '' UNION ALL "
-        "SELECT substr(_rest, 2), substr(_rest, 1, 1) || _done FROM _reversal WHERE length(_rest)) "
-        "SELECT _done FROM _reversal WHERE length(_rest) = 0"
+        f"CASE WHEN length({_whole_text(text)}) <= {_PIECE_CHARACTERS} THEN {piece(text)} ELSE ("
+        f"WITH RECURSIVE _reversal (_rest, _done) AS (SELECT {text}, '' UNION ALL "
+        f"SELECT substr(_rest, {_PIECE_CHARACTERS + 1}), {piece('_rest')} || _done "
+        "FROM _reversal WHERE length(_rest)) "
+        "SELECT _done FROM _reversal WHERE length(_rest) = 0) END"
     )
 
 
@@ -49,7 +59,7 @@ FUNCTIONS: dict[str, Callable[..., str]] = {
     "LPAD": _lpad,
     "RAND": lambda: f"(random() & {2**53 - 1}) / {2**53}.0",
     "REPEAT": _repeat,
-    "REVERSE": lambda text: f"({_reverse(text)})",
+    "REVERSE": _reverse,
     "RPAD": _rpad,
     "UUIDV4": _uuid4,
 }

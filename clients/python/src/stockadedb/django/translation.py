@@ -14,7 +14,8 @@ from datetime import UTC, datetime
 from typing import Any
 
 from ..statement import TOKEN, Parameters
-from . import aggregates, dates, scalars
+from . import aggregates, dates, ranges, scalars
+from .lists import PARAMETERS_MAX, with_packed_lists
 from .refusal import not_supported
 from .regex import re2_pattern
 
@@ -30,6 +31,14 @@ _MAY_HAVE_CALL = re.compile(
 _BEFORE_TABLE = {"INTO", "TABLE", "VIEW", "EXISTS", "REFERENCES", "WITH", "RECURSIVE", "."}
 #: These bind more tightly than REGEXP, so they would continue its pattern.
 _OPERATORS = {*"|&+-*/%<>", "COLLATE"}
+#: Between these, a comparison is an operand of nothing that binds more tightly.
+_BEFORE_CONDITION = {"(", ",", "AND", "OR", "NOT", "ON", "SELECT", "WHEN", "WHERE", "HAVING"}
+_AFTER_CONDITION = {
+    *("", ")", ",", ";", "AND", "OR", "AS", "THEN", "FROM", "WHERE", "GROUP", "HAVING", "ORDER"),
+    *("LIMIT", "RETURNING", "UNION", "INTERSECT", "EXCEPT"),
+}
+_CLAUSES = {"FROM", "WHERE", "GROUP", "HAVING", "ORDER"}
+_COLUMN = re.compile(r'((\w+|"[^"]+")\.)?([A-Za-z_]\w*|"[^"]+")')
 _RANDOM = re.compile(r"\brandom(blob)?\s*\(", re.IGNORECASE)
 _QUOTED_OR_COMMA = re.compile(r"""('[^']*'|"[^"]*")|, """)
 _AGGREGATE = re.compile(r"AVG|COUNT|\w*GROUP_\w+|MAX|MEDIAN|MIN|PERCENTILE\w*|STRING_AGG|SUM|TOTAL")
@@ -45,6 +54,8 @@ def translate(sql: str, parameters: Parameters | None) -> tuple[str, Parameters]
     Raises:
         NotSupportedError: no SQL would give exactly the value of Django's function.
     """
+    if isinstance(parameters, Sequence) and len(parameters) > PARAMETERS_MAX:
+        sql, parameters = with_packed_lists(sql, parameters)
     if _MAY_HAVE_CALL.search(sql) is None:
         return sql, parameters or ()
     return _Translation(sql, parameters).result()
@@ -99,7 +110,7 @@ class _Translation:
             word, gap = self._words[at], self._gaps[at] if at > start else ""
             is_name = word in _NAMES and self._word(at - 1) not in _BEFORE_TABLE
             if is_name and self._word(at + 1) == "(":
-                text, at = self._call(at)
+                text, at = self._range(at) or self._call(at)
             elif word == "REGEXP" and self._word(at - 1) != ".":
                 text, at = self._regexp(at)
             elif word == "'NOW'" and self._is_call_of_now(at):
@@ -134,11 +145,94 @@ class _Translation:
                 return spans, at + 1
         raise sqlite3.OperationalError("incomplete input")
 
+    def _range(self, at: int) -> tuple[str, int] | None:
+        """Replaces a whole comparison of a column's truncation with constants."""
+        name = self._words[at]
+        if name not in ranges.FUNCTIONS or not self._begins_condition(at):
+            return None
+        spans, end = self._arguments(at + 1)
+        operator, operands, end = self._comparison(end)
+        if not operands or self._word(end) not in _AFTER_CONDITION:
+            return None
+        call, _ = self._call(at)
+        *unit, column, zone, stored_zone = spans
+        if not _COLUMN.fullmatch(self._text(*column)):
+            return None
+        try:
+            values = [self._constant(name, *span) for span in operands]
+        except sqlite3.NotSupportedError:
+            return None
+        truncation = ranges.Truncation(
+            call,
+            self._text(*column),
+            self._constant(name, *unit[0]) if unit else "day",
+            self._constant(name, *zone),
+            self._constant(name, *stored_zone),
+            has_time=ranges.FUNCTIONS[name],
+        )
+        sql = truncation.compared(operator, values, self._placeholder)
+        return None if sql is None else (sql, end)
+
+    def _begins_condition(self, at: int) -> bool:
+        """AND may belong to BETWEEN, and NOT to IS."""
+        if self._word(at - 1) == "AND":
+            depth = 0
+            for word in reversed(self._words[: at - 1]):
+                depth += (word == ")") - (word == "(")
+                if depth < 0 or (depth == 0 and word in ("AND", "BETWEEN")):
+                    return word != "BETWEEN"
+        return self._word(at - 1) in _BEFORE_CONDITION and self._word(at - 2) != "IS"
+
+    def _comparison(self, at: int) -> tuple[str, list[tuple[int, int]], int]:
+        """The operator at a position, its operands if each may be a constant, and their end."""
+        operator = self._word(at)
+        if operator == "IN" and self._word(at + 1) == "(":
+            return operator, *self._arguments(at + 1)
+        if operator == "BETWEEN" and self._word(at + 2) == "AND":
+            return operator, [(at + 1, at + 2), (at + 3, at + 4)], at + 4
+        if operator not in ("<", ">", "="):
+            return operator, [], at
+        if operator != "=" and self._word(at + 1) == "=":
+            operator, at = f"{operator}=", at + 1
+        end = self._arguments(at + 1)[1] if self._word(at + 1) == "(" else at + 2
+        return operator, [(at + 1, end)], end
+
+    def _is_beside_window(self, at: int) -> bool:
+        """Whether its SELECT computes it after a window, where a subquery cannot aggregate."""
+        if "OVER" not in self._words:
+            return False
+        select, clause = self._places[at]
+        window_count = sum(
+            word == "OVER" and place[0] == select
+            for word, place in zip(self._words, self._places, strict=True)
+        )
+        return clause in ("SELECT", "ORDER", "OVER") and window_count > (clause == "OVER")
+
+    @functools.cached_property
+    def _places(self) -> list[tuple[int, str]]:
+        """For each token, the position of its SELECT, and its clause, which is OVER in a window."""
+        places, stack = [], [(0, "")]
+        for at, word in enumerate(self._words):
+            select, clause = stack[-1]
+            if word == "(":
+                is_window = "OVER" in (self._word(at - 1), self._word(self._arguments(at)[1]))
+                stack.append((select, "OVER" if is_window else clause))
+            elif word == ")" and len(stack) > 1:
+                stack.pop()
+            elif word == "SELECT":
+                stack[-1] = at, word
+            elif word in _CLAUSES and clause != "OVER":
+                stack[-1] = select, word
+            places.append(stack[-1])
+        return places
+
     def _call(self, at: int) -> tuple[str, int]:
         name = self._words[at]
         if name in _MISSING:
             raise not_supported(f"the function {name}")
         spans, end = self._arguments(at + 1)
+        if name in aggregates.SUBQUERIES and self._is_beside_window(at):
+            raise not_supported(f"{name} beside a window function")
         if name in aggregates.FUNCTIONS:
             sql, end = self._aggregate(name, spans, end)
         else:

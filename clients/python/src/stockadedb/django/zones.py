@@ -21,8 +21,8 @@ _EPOCH = datetime(1970, 1, 1)
 _FIRST_YEAR = 1840
 #: The database lists changes up to 2087. These later years have each of the 14 calendars.
 _REGULAR_YEARS = range(2101, 2129)
-#: Stands for the SQL of the time.
-_TIME = "{0}"
+#: These stand for the SQL of the time, and of its year. Near New Year, that may be either year.
+_TIME, _YEAR = "{0}", "{1}"
 
 
 class _Change(NamedTuple):
@@ -47,18 +47,33 @@ class _Rule(NamedTuple):
         return _Change(_seconds(earliest) + days * _DAY + self.second_of_day, self.offset)
 
     def sql(self) -> str:
-        """When it occurs in the year of the time."""
-        earliest = f"strftime('%Y-{self.month:02}-{self.day:02}', {_TIME}, 'unixepoch')"
-        return f"unixepoch({earliest}, 'weekday {self.weekday}') + {self.second_of_day}"
+        """When it occurs in the year. It calls no date function, because those are slow in writes.
+
+        Days are counted as by `toordinal`, so that Sundays are the multiples of 7.
+        """
+        before_march = self.month < 3
+        years = f"({_YEAR} - 1)" if before_march else _YEAR
+        days = f"{years} * 1461 / 4 - {years} / 100 + {years} / 400"
+        # By that formula, 400 years have 146,097 days.
+        rest = datetime(400 + before_march, self.month, self.day).toordinal() - 146_097
+        weeks = f"({days} + {rest - self.weekday + 6}) / 7"
+        start = (self.weekday - _EPOCH.toordinal()) * _DAY + self.second_of_day
+        return f"{weeks} * {7 * _DAY} - {-start}"
 
 
-def offset_at_utc(zone: str, time_sql: str) -> str:
-    return _template(zone, is_local=False).format(time_sql)
+def offset_at_utc(zone: str, time_sql: str, year_sql: str) -> str:
+    return _template(zone, is_local=False).format(time_sql, year_sql)
 
 
-def offset_at_local_time(zone: str, time_sql: str) -> str:
+def offset_at_local_time(zone: str, time_sql: str, year_sql: str) -> str:
     """A time that is repeated or skipped has the offset from before the change."""
-    return _template(zone, is_local=True).format(time_sql)
+    return _template(zone, is_local=True).format(time_sql, year_sql)
+
+
+def offsets_near(zone: str, moment: datetime) -> list[timedelta]:
+    """Those that are in force at any instant which clocks somewhere show as `moment`."""
+    instants = (moment.replace(tzinfo=UTC) + timedelta(days) for days in range(-2, 3))
+    return [one.astimezone(zoneinfo.ZoneInfo(zone)).utcoffset() or timedelta() for one in instants]
 
 
 @functools.cache

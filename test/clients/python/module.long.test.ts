@@ -11,6 +11,8 @@ import { isFullSize } from '#test/support/full-size.ts';
 import { packWheel } from '../../../tools/package/python-wheel.mjs';
 import { installPython, needsPython, python, run, sources, variablesOf } from './python.ts';
 
+const oldestDjango = 'Django==5.2.20';
+
 test('the client at one node', needsPython, async (t) => {
   const cluster = await Cluster.start(1);
   t.after(() => cluster.remove());
@@ -41,5 +43,14 @@ test('the client at one node', needsPython, async (t) => {
     const added = await stockade(['user', 'token', 'add', 'admin', '--data', cluster.directory]);
     const env = { ...variables, ...examples, ['OTHER_TOKEN']: added.stdout.trim() };
     t.diagnostic(await run([python, '-m', 'pytest', '-q'], env));
+  });
+
+  await t.test('the Django projects run on the oldest Django that it supports', async () => {
+    const directory = temporaryDirectory(t);
+    await run([python, '-m', 'pip', 'install', '--no-deps', '--target', directory, oldestDjango]);
+    const env = { ...variables, ['PYTHONPATH']: directory, ['EXAMPLES']: '10' };
+    const files = ['', '_queries', '_copy'].map((name) => `tests/test_django${name}.py`);
+    assert.match(await run([python, '-m', 'django', '--version'], env), /^5\.2\./);
+    t.diagnostic(await run([python, '-m', 'pytest', '-q', ...files], env));
   });
 });

@@ -1,0 +1,1 @@
+"""A Django project that moves from the alias `old` into a cluster."""

@@ -3,7 +3,7 @@
 import { CodedError } from '#base/errors.ts';
 
 /** The values of `?allow` and `--allow`. */
-export const objectionKinds = ['broken-keys'] as const;
+export const objectionKinds = ['broken-keys', 'python-patterns'] as const;
 
 export type ObjectionKind = (typeof objectionKinds)[number];
 
@@ -13,12 +13,17 @@ export interface Objection {
   readonly findings: readonly string[];
 }
 
+/** For a database that Django's own backend for SQLite has made. */
+export const djangoAdvice =
+  'To move a Django project in, run manage.py copydata (docs/guides/django.md#moving-a-project-in).';
+
 const advice: Readonly<Record<ObjectionKind, string>> = {
   'broken-keys':
     'Every insert into a table with such a key fails. Create the parent table or a unique index on its columns, or rebuild the child table without the key.',
+  'python-patterns': `Django ran such a pattern in Python, so it would now accept or refuse other texts. ${djangoAdvice}`,
 };
 
-const shownFindingsMax = 5;
+const shownFindingsMax = 20;
 const findingCharactersMax = 300;
 
 const listFindings = ({ findings }: Objection): string => {

@@ -18,7 +18,7 @@ import { gunzipBytes, isGzip } from '#db/backup/compression.ts';
 import { readScript, type ScriptStatement } from '#db/load/read-script.ts';
 import { scanScript } from '#db/load/scan-script.ts';
 import { transientLoadErrors } from '#protocol/load-errors.ts';
-import type { ObjectionKind } from '#protocol/load-objections.ts';
+import { djangoAdvice, type ObjectionKind } from '#protocol/load-objections.ts';
 import { type ApiClient, workTimeoutMs } from './api-client.ts';
 
 const progressIntervalMs = 1000;
@@ -250,6 +250,8 @@ export const loadFile = async (
       holdsFor(file, whole(), isWholeDump)
     )
       throw new CodedError(error.code, error.message, { ...error.details, hint: replaceHint });
+    if (error instanceof CodedError && /no such function: django_/i.test(error.message))
+      throw new CodedError(error.code, error.message, { ...error.details, hint: djangoAdvice });
     const { syscall, path } = (stream.errored ?? {}) as NodeJS.ErrnoException;
     throw syscall === 'open' ? fileError(path ?? file, stream.errored) : error;
   } finally {

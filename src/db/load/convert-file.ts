@@ -32,6 +32,7 @@ import {
   invalidFileError,
   withFileErrors,
 } from './check-file.ts';
+import { withDjangoAdvice } from './django-schema.ts';
 import { createCounters } from './interpret-script.ts';
 import { declareVirtualTables } from './run-script.ts';
 
@@ -66,14 +67,19 @@ export const convertFile = (
   normalizeHeader(from, files);
   const settings = settingsOfFile(from);
   const needsStatistics = !isOwn && withFileErrors(() => hasStatistics(from));
-  withFileErrors(() => convertQuotes(from));
-  withFileErrors(() => convertEncoding(from, to, files));
-  validateAndVacuum(from, to, !isOwn);
-  withFileErrors(() => dropInternalTables(to, isOwn));
-  checkFile(to, files, false);
-  const rebuiltTables = withFileErrors(() => rebuildIndexes(to, !isOwn));
-  if (needsStatistics) withFileErrors(() => withFunctions(to, false, gatherStatistics));
-  return { rebuiltTables, settings };
+  const objects = isOwn ? [] : withFileErrors(() => readObjects(from));
+  try {
+    withFileErrors(() => convertQuotes(from));
+    withFileErrors(() => convertEncoding(from, to, files));
+    validateAndVacuum(from, to, !isOwn);
+    withFileErrors(() => dropInternalTables(to, isOwn));
+    checkFile(to, files, false);
+    const rebuiltTables = withFileErrors(() => rebuildIndexes(to, !isOwn));
+    if (needsStatistics) withFileErrors(() => withFunctions(to, false, gatherStatistics));
+    return { rebuiltTables, settings };
+  } catch (error) {
+    throw withDjangoAdvice(error, objects);
+  }
 };
 
 /** Drops trailing bytes, and clears WAL mode because no WAL comes with an upload. */

@@ -9,6 +9,7 @@ import { keywordOf } from '#db/sql/tokenizer.ts';
 import type { SchemaObject } from '#db/sqlite/schema-objects.ts';
 import { type Objection, type ObjectionKind, objectionKinds } from '#protocol/load-objections.ts';
 import { findBrokenKeys, openSchema } from './broken-keys.ts';
+import { findPythonPatterns } from './django-schema.ts';
 import { interpretScript, type ScriptState } from './interpret-script.ts';
 import { leadingKeywords, leadingTokens, type ScriptStatement } from './read-script.ts';
 
@@ -21,17 +22,24 @@ export interface ClusterSchema {
 
 const finders: Readonly<Record<ObjectionKind, (schema: ClusterSchema) => readonly string[]>> = {
   'broken-keys': ({ objects, foreignKeys }) => (foreignKeys ? findBrokenKeys(objects) : []),
+  'python-patterns': ({ objects }) => findPythonPatterns(objects),
 };
 
-/** @param before the objects to which SQL text has added. Their faults do not count. */
+/**
+ * @param before the objects to which SQL text has added. Their faults do not count.
+ * @param replaced those that the load replaces. Their patterns have our meaning already, so a backup
+ *   of this cluster changes none.
+ */
 export const findObjections = (
   schema: ClusterSchema,
   before: readonly SchemaObject[] = [],
+  replaced = before,
 ): readonly Objection[] =>
   objectionKinds.flatMap((kind) => {
     const all = finders[kind](schema);
     if (all.length === 0) return [];
-    const known = new Set(finders[kind]({ ...schema, objects: before }));
+    const objects = kind === 'python-patterns' ? replaced : before;
+    const known = new Set(finders[kind]({ ...schema, objects }));
     const findings = all.filter((finding) => !known.has(finding));
     return findings.length === 0 ? [] : { kind, findings };
   });

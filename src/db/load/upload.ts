@@ -254,6 +254,7 @@ export class Upload {
     const objections = findObjections(
       { ...current, objects: readObjects(this.#outputPath) },
       this.#script?.replace === false ? current.objects : [],
+      current.objects,
     );
     // Only a backup from a store records settings. It is what a cluster had, and may be all that is
     // left of it.

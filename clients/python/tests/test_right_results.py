@@ -59,6 +59,28 @@ def test_a_text_factory_that_replaces_such_bytes_works(db):
     assert db.execute("SELECT v FROM t ORDER BY id").fetchall() == [("a",), ("Jos\ufffd",)]
 
 
+@pytest.mark.parametrize("first", ["BEGIN", "UPDATE t SET v = v"])
+def test_a_script_that_turns_keys_off_too_late_deletes_no_child(db, connect, first):
+    db.executescript("""
+        CREATE TABLE child (t REFERENCES t ON DELETE CASCADE);
+        INSERT INTO t VALUES (1, 1); INSERT INTO child VALUES (1)""")
+    with pytest.raises(sqlite3.DatabaseError, match="foreign_keys"), connect() as program:
+        program.execute(first)
+        program.execute("PRAGMA foreign_keys=OFF")
+        program.execute("DELETE FROM t")
+    assert db.execute("SELECT count(*) FROM child").fetchone() == (1,)
+
+
+def test_a_program_that_goes_on_after_that_refusal_commits_nothing(db, connect):
+    db.execute("INSERT INTO t VALUES (1, 1)").connection.commit()
+    with pytest.raises(sqlite3.DatabaseError), connect() as program:
+        program.execute("UPDATE t SET v = 2")
+        with contextlib.suppress(sqlite3.DatabaseError):
+            program.execute("PRAGMA foreign_keys=OFF")
+        program.execute("DELETE FROM t")
+    assert db.execute("SELECT v FROM t").fetchall() == [(1,)]
+
+
 def test_no_call_after_a_commit_says_to_run_it_again(db):
     db.execute("INSERT INTO t VALUES (1, 1)")
     db.commit()

@@ -13,7 +13,7 @@ from .changed_tables import ChangedTables
 
 _SIZE_ADVICE = (
     "To migrate in smaller transactions, set atomic = False on the migration, and write its rows "
-    "in batches, each in transaction.atomic() (docs/guides/django.md)"
+    "in batches, each in transaction.atomic() (docs/guides/django.md#long-migrations)"
 )
 
 

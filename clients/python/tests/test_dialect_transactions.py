@@ -147,8 +147,9 @@ def test_foreign_keys_off_is_refused_where_sqlite3_would_have_obeyed_it(engine, 
         for value in "OFF", "0", "'no'":
             with pytest.raises(sa.exc.NotSupportedError, match="foreign_keys=false"):
                 run(connection, f"PRAGMA foreign_keys = {value}")
-        # From here on, `sqlite3` ignores it too.
-        run(connection, INSERT, "PRAGMA foreign_keys=OFF")
+        # From here on, `sqlite3` ignores it too. That is harmless only if the program knows that
+        # the keys are on.
+        run(connection, INSERT, "PRAGMA foreign_keys=ON", "PRAGMA foreign_keys=OFF")
     with engine.connect() as connection:
         assert run(connection, "PRAGMA foreign_keys").scalar() == 1
 

@@ -13,11 +13,11 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
+from ..regex import re2_pattern
 from ..statement import TOKEN, Parameters
 from . import aggregates, dates, ranges, scalars
 from .lists import PARAMETERS_MAX, with_packed_lists
 from .refusal import not_supported
-from .regex import re2_pattern
 
 #: Each takes the SQL of its arguments, or the value where the annotation is `dates.Constant`.
 _FUNCTIONS = {**scalars.FUNCTIONS, **dates.FUNCTIONS}

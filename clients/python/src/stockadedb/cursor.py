@@ -218,8 +218,10 @@ def _several_requests(session: Session) -> Iterator[None]:
     commit_count = session.commit_count
     try:
         yield
-    except RetryableError as error:
-        if session.commit_count == commit_count:
+    except sqlite3.OperationalError as error:
+        is_login = getattr(error, "sqlite_errorname", "") in ("UNAUTHORIZED", "TLS_FAILED")
+        says_unchanged = is_login or isinstance(error, RetryableError)
+        if not says_unchanged or session.commit_count == commit_count:
             raise
         raise partly_applied("The call") from error
 

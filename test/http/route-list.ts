@@ -39,6 +39,19 @@ export const routes: readonly RouteInfo[] = app.routeList
     takesJson: schema.body !== undefined,
   }));
 
+const sqlPermissions: readonly Permission[] = ['query', 'execute', 'transaction', 'load'];
+
+/** The paths that can take SQL, which shows in the permissions that they need. */
+export const sqlPaths: readonly string[] = [
+  ...new Set(
+    app.routeList
+      .filter(({ config }) =>
+        (config?.webSocket ?? config)?.permissions?.some((one) => sqlPermissions.includes(one)),
+      )
+      .map(({ url }) => url),
+  ),
+];
+
 /** The methods of each path, as an Allow header lists them. */
 export const methodsByPath: ReadonlyMap<string, string> = new Map(
   [...Map.groupBy(routes, ({ path }) => path)].map(([path, group]) => [

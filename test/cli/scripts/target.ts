@@ -120,7 +120,7 @@ export const openTarget = async (
 };
 
 /** Returns all output of a command that fails. Removes the signal handlers that it installs. */
-const asCommand = async (work: () => Promise<void>): Promise<string | undefined> => {
+export const asCommand = async (work: () => Promise<void>): Promise<string | undefined> => {
   let output = '';
   const write = mock.method(process.stderr, 'write', (text: string) => {
     output += text;

@@ -25,7 +25,7 @@ export interface Way {
 
 const textOf = (script: readonly string[]): string => `${script.join(';\n')};\n`;
 
-export const errorIn = (response: string): string | undefined =>
+const errorIn = (response: string): string | undefined =>
   /"error":["{]|"step_errors":\[[^\]]*\{|"step_error"/.test(response) ? response : undefined;
 
 const load =
@@ -58,7 +58,7 @@ const onStream = async ({ send }: Target, path: string, bodies: readonly object[
   return error;
 };
 
-export const pipeline = (target: Target, requests: readonly object[]) =>
+const pipeline = (target: Target, requests: readonly object[]) =>
   onStream(
     target,
     '/v3/pipeline',

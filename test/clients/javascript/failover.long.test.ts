@@ -3,6 +3,9 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { requiresCommit, requiresThat } from '#test/e2e/infrastructure/programs.ts';
+import { javascriptWays } from '#test/e2e/sql/ways/javascript-ways.ts';
+import { startScripts } from '#test/e2e/sql/ways/scripts-in-parts.ts';
+import { has } from '#test/e2e/sql/ways/way.ts';
 import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { canIdentifyPeers, PeerProxy } from '#test/e2e/support/peer-proxy.ts';
 import { processTreeOf, sendSignal } from '#test/e2e/support/process-tree.ts';
@@ -125,10 +128,11 @@ const unexpectedOf = (calls: Traffic['calls']): Traffic['calls'] =>
 test('only open transactions fail, and each write happens once', needsProxy, async (t) => {
   const scene = await startScene(t);
   const { cluster, links, network, traffic } = scene;
+  const scripts = await startScripts(t, cluster, javascriptWays.filter(has('no rows')));
   for (let round = 0; round < (isFullSize ? 5 : 1); round++) {
     for (const [name, inject] of Object.entries(faults)) {
       const { length } = traffic.calls;
-      await inject(scene, (await cluster.waitForLeader()).at);
+      await Promise.all([inject(scene, (await cluster.waitForLeader()).at), scripts.revoke()]);
       links.heal();
       network.heal();
       await waitUntilReady(cluster, ...allNodes);
@@ -139,6 +143,7 @@ test('only open transactions fail, and each write happens once', needsProxy, asy
   }
   const socketCalls = await Promise.all(allNodes.map((at) => countSocketCallsAt(cluster, at)));
   assert.ok(socketCalls.some((count) => count > 0));
+  await scripts.stopAndCheck();
   await assertTruthful(scene);
   t.diagnostic(traffic.describe());
   assert.deepEqual(unexpectedOf(traffic.calls), []);

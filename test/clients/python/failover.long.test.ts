@@ -6,6 +6,9 @@ import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
 import { allNodes, prepareNodes, runNodes, stopNode } from '#test/clients/javascript/nodes.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
+import { startPythonWays } from '#test/e2e/sql/ways/python-ways.ts';
+import { startScripts } from '#test/e2e/sql/ways/scripts-in-parts.ts';
+import { has } from '#test/e2e/sql/ways/way.ts';
 import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { processTreeOf, sendSignal } from '#test/e2e/support/process-tree.ts';
 import { type Cluster, waitUntilReady } from '#test/harness/cluster.ts';
@@ -82,15 +85,17 @@ test('no transfer is lost or doubled, and each error is true', needsPython, asyn
     t,
     'tests/transfers.py',
   );
+  const scripts = await startScripts(t, cluster, (await startPythonWays(t)).filter(has('no rows')));
   for (let round = 0; round < (isFullSize ? 10 : 1); round++) {
-    await killLeader();
+    await Promise.all([killLeader(), scripts.revoke()]);
     const pids = processTreeOf(cluster.node((await cluster.waitForLeader()).at).pid);
     for (const pid of pids) sendSignal(pid, 'SIGSTOP');
-    await waitForProgress().finally(() => {
+    await Promise.all([waitForProgress(), scripts.revoke()]).finally(() => {
       for (const pid of pids) sendSignal(pid, 'SIGCONT');
     });
     await waitUntilReady(cluster, ...allNodes);
   }
+  await scripts.stopAndCheck();
   const names = await finish();
   names.delete('retry');
   assert.deepEqual([...names.keys()], ['committed']);

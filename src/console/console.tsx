@@ -4,7 +4,7 @@ import { effect, signal } from '@preact/signals';
 import { type FunctionComponent, render } from 'preact';
 import { useRef } from 'preact/hooks';
 import { identity, logOut, may, startSession } from './api/session.ts';
-import { BackupTransferPage } from './pages/backup-transfer.tsx';
+import { BackupTransferPage, seesTransfers } from './pages/backup-transfer.tsx';
 import { BackupsPage } from './pages/backups.tsx';
 import { ClusterPage } from './pages/cluster.tsx';
 import { LoginPage } from './pages/login.tsx';
@@ -33,7 +33,7 @@ const pages: readonly PageEntry[] = [
   {
     title: 'Backups',
     icon: 'history',
-    isOffered: () => seesSchedule() || may('backup') || may('load'),
+    isOffered: () => seesSchedule() || seesTransfers(),
     View: () => (seesSchedule() ? <BackupsPage /> : <BackupTransferPage />),
   },
 ];
@@ -63,6 +63,28 @@ addEventListener('hashchange', () => {
   if (isSamePage && old.argument === next.argument && old.search === next.search) proceed();
   else leave({ from: 'page', proceed, stay: () => history.pushState(null, '', old.hash || '#') });
 });
+
+// A held Enter acts once. Its repeats would run a script again, or answer the question that the
+// first has opened. In a text they only add lines.
+addEventListener(
+  'keydown',
+  (event) => {
+    if (!event.repeat || event.key !== 'Enter') return;
+    const [target] = event.composedPath();
+    const isInText = target instanceof HTMLElement && target.matches('textarea, [contenteditable]');
+    if (isInText && !event.ctrlKey && !event.metaKey) return;
+    event.preventDefault();
+    event.stopPropagation();
+  },
+  { capture: true },
+);
+
+/** The address can have a table's name and the values of filters. */
+const logOutAndForget = (): void => {
+  logOut();
+  route.value = routeOf('');
+  history.replaceState(null, '', location.pathname);
+};
 
 /** Empty follows the system. */
 const theme = signal(localStorage.getItem('theme') ?? '');
@@ -114,7 +136,7 @@ const Shell = ({ user }: { readonly user: string }) => {
             class="quiet"
             icon="logout"
             label="Log out"
-            onClick={() => leave({ from: 'console', proceed: logOut })}
+            onClick={() => leave({ from: 'console', proceed: logOutAndForget })}
           />
         </div>
       </header>

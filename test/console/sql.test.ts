@@ -23,6 +23,7 @@ import {
 import {
   editedText,
   literalOf,
+  previewOf,
   storageClassOf,
   textOf,
   toCsv,
@@ -163,6 +164,33 @@ test('filters compare numbers as numbers and text as text', async () => {
   assert.deepEqual(find('n', 'IS NULL'), [null]);
 });
 
+test('a filter finds each value as the grid shows it, whatever the type of its column', async () => {
+  const { all, query } = open(`CREATE TABLE t(none, text TEXT, int INT, real REAL, blob BLOB);
+    INSERT INTO t SELECT column1, column1, column1, column1, column1
+      FROM (VALUES (7), ('7'), ('007'), (-1.5), (1e21), (1e-7), (9e999), ('x'), (''), (X'07'));
+    CREATE VIEW v AS SELECT none, +text AS text, none || '' AS joined FROM t`);
+  for (const name of ['t', 'v']) {
+    const table = await readTable(query, name);
+    for (const [at, { name: column }] of table.columns.entries()) {
+      const shownWith = (...filters: Filter[]) =>
+        all(selectSql(table, conditionsOf(table, filters, []), undefined)).map((row) =>
+          previewOf(row[at] ?? null),
+        );
+      const shown = shownWith();
+      for (const text of shown) {
+        assert.deepEqual(
+          shownWith({ column, operator: '=', text }),
+          shown.filter((each) => each === text),
+        );
+        assert.deepEqual(
+          shownWith({ column, operator: '<>', text }),
+          shown.filter((each) => each !== text),
+        );
+      }
+    }
+  }
+});
+
 test('exports keep all digits, tell NULL from empty text, and keep columns of one name', () => {
   const rows = [[2n ** 63n - 1n, 1, null, '', 'a,"b"\n', Uint8Array.of(0, 255)]];
   const columns = ['id', 'id', 'n', 'e', 'x,y', 'b'];
@@ -287,7 +315,9 @@ test('the predicted effects of a delete are those that SQLite has, through cycle
   ]);
   assert.throws(() => changes(deleteSql(table, rows.slice(4))), /FOREIGN KEY/);
 
-  assert.deepEqual(await predict(rows.slice(0, 2)), {
+  const { stillHolds, ...prediction } = await predict(rows.slice(0, 2));
+  assert.deepEqual(all(`SELECT ${stillHolds}`), [[1n]]);
+  assert.deepEqual(prediction, {
     effects: [
       { table: 'child', action: 'CASCADE', rows: 2 },
       { table: 'parent', action: 'CASCADE', rows: 1 },

@@ -1,20 +1,23 @@
 // Runs a script statement by statement, and keeps track of what became of each.
-import { kindOf, PendingWrites } from '#console/sql/script.ts';
-import type { Outcome } from './hrana.ts';
-import { ApiError } from './session.ts';
+import { hasFailClause, kindOf, PendingWrites, type StatementKind } from '#console/sql/script.ts';
+import { type Outcome, queryWith } from './hrana.ts';
+import { ApiError, mayReadSchema } from './session.ts';
 import { ClientStream, describeWriteFailure } from './stream.ts';
 
 /**
  * - `done`: it ran, and what it wrote is committed
+ * - `failed-midway`: it failed, and what it wrote until then may be committed
  * - `unknown`: what it wrote may be committed
  * - `result-lost`: it is committed, but its result did not arrive
  */
-export type Fate = 'done' | 'failed' | 'cancelled' | 'rolled-back' | 'unknown' | 'result-lost';
+export type Fate =
+  'done' | 'failed' | 'failed-midway' | 'cancelled' | 'rolled-back' | 'unknown' | 'result-lost';
 
 export interface Result {
   readonly sql: string;
+  readonly statement: StatementKind;
   readonly ms: number;
-  /** A string is an error. */
+  /** A string is an error. The `changes` of a COMMIT are those of its transaction. */
   readonly outcome: Outcome | string;
   readonly fate: Fate;
 }
@@ -27,22 +30,53 @@ export interface Run {
   readonly rollback: 'stopped' | 'left-open' | undefined;
 }
 
-const failureFrom = (
+const schemaTimeoutMs = 3000;
+
+/**
+ * Whether a write that has violated a constraint may have kept rows. SQLite's error is the same in
+ * both cases, but it keeps them only for a `FAIL` in the statement, a table or a trigger.
+ */
+const mayKeepRows = async (sql: string): Promise<boolean> => {
+  if (hasFailClause(sql) || !mayReadSchema()) return true;
+  const query = queryWith(AbortSignal.timeout(schemaTimeoutMs));
+  return await query("SELECT sql FROM sqlite_schema WHERE sql LIKE '%fail%'").then(
+    (rows) => rows.some(([definition]) => hasFailClause(String(definition))),
+    () => true,
+  );
+};
+
+/** @param loneWrite the statement, if it is a write outside a transaction */
+const failureFrom = async (
   error: unknown,
   isRead: boolean,
   isCancelled: boolean,
-): Pick<Result, 'outcome' | 'fate'> => {
-  const applied = error instanceof ApiError && !isRead ? error.applied : 'no';
+  loneWrite: string | undefined,
+): Promise<Pick<Result, 'outcome' | 'fate'>> => {
+  const {
+    applied = 'no',
+    status = 0,
+    code = '',
+  } = error instanceof ApiError && !isRead ? error : {};
   if (applied === 'unknown') {
     const cause = isCancelled ? new ApiError(0, 'Cancel does not stop a write.') : error;
     return { outcome: describeWriteFailure(cause), fate: 'unknown' };
   }
   const outcome = error instanceof Error ? error.message : String(error);
   if (applied === 'yes') return { outcome, fate: 'result-lost' };
-  return isCancelled
+  if (code === 'SQLITE_CONSTRAINT' && loneWrite !== undefined && (await mayKeepRows(loneWrite)))
+    return { outcome, fate: 'failed-midway' };
+  // With status 200, the statement has failed by itself before the cancel could stop it.
+  return isCancelled && status !== 200
     ? { outcome: 'Cancelled. This statement changed nothing.', fate: 'cancelled' }
     : { outcome, fate: 'failed' };
 };
+
+const changesOf = (result: Result | undefined): number =>
+  typeof result?.outcome === 'object' &&
+  result.statement.kind === 'write' &&
+  result.statement.countsRows
+    ? result.outcome.changes
+    : 0;
 
 /** Runs the statements in order, until one fails or `signal` aborts. Never rejects. */
 export const runScript = async (
@@ -60,15 +94,21 @@ export const runScript = async (
   let isStopped = false;
   for (const sql of statements) {
     const statement = kindOf(sql);
+    const loneWrite = statement.kind === 'write' && !isInTransaction ? sql : undefined;
     const startMs = performance.now();
     const { outcome, fate } = await stream.run(sql, statement).then(
       (outcome) => ({ outcome, fate: 'done' }) as const,
-      (error: unknown) => failureFrom(error, statement.kind === 'read', signal.aborted),
+      (error: unknown) => failureFrom(error, statement.kind === 'read', signal.aborted, loneWrite),
     );
-    onProgress(results.push({ sql, outcome, fate, ms: performance.now() - startMs }));
+    const result: Result = { sql, statement, outcome, fate, ms: performance.now() - startMs };
+    onProgress(results.push(result));
     isStopped = typeof outcome === 'string' || outcome.isTruncated || signal.aborted;
     if (statement.kind === 'commit' && (fate === 'done' || fate === 'unknown')) {
-      settle(pending.take(), fate);
+      const writes = pending.take();
+      settle(writes, fate);
+      const changes = writes.reduce((sum, at) => sum + changesOf(results[at]), 0);
+      if (typeof outcome !== 'string')
+        results.splice(-1, 1, { ...result, outcome: { ...outcome, changes } });
       isInTransaction = false;
     } else if (fate === 'done') {
       if (isInTransaction) settle(pending.add(statement, results.length - 1), 'rolled-back');

@@ -33,19 +33,20 @@ interface Results {
   readonly state?: string;
 }
 
-/** With any other code, a statement was not applied. */
+/** With any other code, a statement was not applied, except as `FAIL` asks. See script.ts. */
 const appliedByCode: Readonly<Record<string, string>> = {
   RESULT_LOST: 'yes',
   OUTCOME_UNKNOWN: 'unknown',
   RESPONSE_TOO_LARGE: 'unknown',
 };
 
+/** The error of a statement, in a response with status 200. */
+export const statementErrorFrom = ({ message, code }: WireError, mayCommit: boolean): ApiError =>
+  new ApiError(200, message, { code, applied: (mayCommit && appliedByCode[code]) || 'no' });
+
 /** @throws ApiError */
 const outcomeFrom = ({ results: [result] }: Results, mayCommit: boolean): Outcome => {
-  if (result.type === 'error') {
-    const { message, code } = result.error;
-    throw new ApiError(200, message, { code, applied: (mayCommit && appliedByCode[code]) || 'no' });
-  }
+  if (result.type === 'error') throw statementErrorFrom(result.error, mayCommit);
   const { cols, rows, affected_row_count: changes } = result.response.result;
   const values = rows.map((row) => row.map(valueFromWire));
   return { ...columnsFrom(cols), rows: values, changes, isTruncated: false };
@@ -141,33 +142,9 @@ export class ClientStream {
   }
 }
 
-/** An edit has no button that cancels it. */
-const editTimeoutMs = 60_000;
-
 /** The message of a failed write, which says so if it may have been applied all the same. */
 export const describeWriteFailure = (error: unknown): string => {
   if (!(error instanceof ApiError)) return String(error);
   if (error.applied !== 'unknown') return error.message;
   return `It may have been applied, or may still be, so check the data before you repeat it. ${error.message}`;
-};
-
-/**
- * Runs the statement of an edit, and returns how many rows it changed.
- *
- * @throws Error that says so if it may have been applied
- */
-export const runEdit = async (sql: string): Promise<number> => {
-  try {
-    const { body } = await sendRepeatably<Results>(
-      { baton: null, requests: [execute(sql), { type: 'close' }] },
-      { mark: null, effect: 'write', signal: AbortSignal.timeout(editTimeoutMs) },
-    );
-    return outcomeFrom(body, true).changes;
-  } catch (cause) {
-    const isTooLarge = cause instanceof ApiError && cause.status === 413;
-    const message = isTooLarge
-      ? 'Nothing was changed, because the values are too large to compare in one request. Select fewer rows, or use the query page.'
-      : describeWriteFailure(cause);
-    throw new Error(message, { cause });
-  }
 };

@@ -8,7 +8,7 @@ import {
   isInWalMode,
   restoreBackup,
 } from '#console/api/backup-file.ts';
-import { ApiError, getJson, identity, may } from '#console/api/session.ts';
+import { ApiError, getJson, identity, logoutReason, may } from '#console/api/session.ts';
 import type { Status } from '#console/api/status.ts';
 import { Button, Card, Notice, Page, Progress, Question } from '#console/widgets/basics.tsx';
 import { Command } from '#console/widgets/command.tsx';
@@ -56,11 +56,16 @@ const tooLarge = (...command: readonly string[]): Transfer => ({
   command,
 });
 
+/** A user who has lost the permission during a restore still sees how that has ended. */
+const seesRestore = (): boolean => may('load') || restore.value.kind !== 'idle';
+
+export const seesTransfers = (): boolean => may('backup') || seesRestore();
+
 export const BackupTransfer = () =>
-  may('backup') || may('load') ? (
+  seesTransfers() ? (
     <div class="transfers">
       {may('backup') && <DownloadCard />}
-      {may('load') && <RestoreCard />}
+      {seesRestore() && <RestoreCard />}
     </div>
   ) : null;
 
@@ -126,28 +131,42 @@ const DownloadCard = () => (
   </Card>
 );
 
+type Applied = 'yes' | 'no' | 'unknown';
+
+const runRestore = async (file: File): Promise<readonly [Applied, Transfer]> => {
+  try {
+    if ((await restoreBackup(file)) === 'restored')
+      return ['yes', { kind: 'done', text: `The database was replaced with ${file.name}.` }];
+    const text =
+      'The database was not changed. This SQL has no BEGIN and COMMIT, so it is not a dump, and can only add to the database.';
+    return ['no', { kind: 'use-command', text, command: ['restore', `./${file.name}`, '--force'] }];
+  } catch (error) {
+    // A reload gets here too, because it fails the request before the page is gone.
+    const applied = error instanceof ApiError && error.applied === 'no' ? 'no' : 'unknown';
+    return [applied, { kind: 'failed', text: messageOf(error) }];
+  }
+};
+
+/** Anyone may see the login page, so these do not name the file. */
+const outcomesAfterLogout: Readonly<Record<Applied, string>> = {
+  yes: 'Your restore has replaced the database.',
+  no: 'Your restore was stopped, and the database was not changed.',
+  unknown: 'Your restore may have replaced the database, so check its contents.',
+};
+
 const startRestore = async (file: File): Promise<void> => {
+  const user = userName.value;
   restore.value = { kind: 'running', text: `Restoring ${file.name}. Keep this tab open.` };
   const loss = `The restore of ${file.name} may still replace the database, and you will not see whether it does.`;
   const endWork = beginWork({ loss, outlivesPage: true });
   sessionStorage.setItem(restoringKey, file.name);
-  try {
-    restore.value =
-      (await restoreBackup(file)) === 'restored'
-        ? { kind: 'done', text: `The database was replaced with ${file.name}.` }
-        : {
-            kind: 'use-command',
-            text: 'The database was not changed. This SQL has no BEGIN and COMMIT, so it is not a dump, and can only add to the database.',
-            command: ['restore', `./${file.name}`, '--force'],
-          };
-    sessionStorage.removeItem(restoringKey);
-  } catch (error) {
-    // A reload gets here too, because it fails the request before the page is gone.
-    if (error instanceof ApiError && error.applied === 'no')
-      sessionStorage.removeItem(restoringKey);
-    restore.value = { kind: 'failed', text: messageOf(error) };
-  }
+  const [applied, outcome] = await runRestore(file);
   endWork();
+  if (userName.value === user) restore.value = outcome;
+  else if (userName.value === undefined && logoutReason.value !== '')
+    logoutReason.value += ` ${outcomesAfterLogout[applied]}`;
+  else return;
+  if (applied !== 'unknown') sessionStorage.removeItem(restoringKey);
 };
 
 /** Whether the node has a load, which may be from before a reload, or from another user. */
@@ -182,7 +201,7 @@ const RestoreCard = () => {
         </p>
         <Button
           icon="upload"
-          disabled={restore.value.kind === 'running'}
+          disabled={restore.value.kind === 'running' || !may('load')}
           onClick={() => input.current?.click()}
         >
           Restore from a file…

@@ -6,8 +6,9 @@ import { runOwnQuery } from '#console/api/hrana.ts';
 import { type Run, runScript } from '#console/api/script.ts';
 import { listedTables, may, mayReadSchema } from '#console/api/session.ts';
 import { ownPlanPrefix } from '#console/sql/own-queries.ts';
+import { refuseUnusedPragma } from '#console/sql/script.ts';
 import { quoteName } from '#console/sql/values.ts';
-import { Button, Empty, Panel, Progress } from '#console/widgets/basics.tsx';
+import { Button, Empty, Notice, Panel, Progress } from '#console/widgets/basics.tsx';
 import { Editor, type Schema } from '#console/widgets/editor.tsx';
 import { useLoad } from '#console/widgets/load.ts';
 import { beginWork } from '#console/widgets/work.tsx';
@@ -46,6 +47,7 @@ export const QueryPage = () => {
   const [running, setRunning] = useState<AbortController>();
   const [progress, setProgress] = useState('');
   const [run, setRun] = useState<Run>();
+  const [refusal, setRefusal] = useState<string>();
   const [isHistoryOpen, setHistoryOpen] = useState(false);
   const schema = useLoad(readSchema, [run]).value;
   useEffect(() => () => running?.abort(), [running]);
@@ -58,6 +60,9 @@ export const QueryPage = () => {
     const text = empty ? state.doc.toString() : state.sliceDoc(from, to);
     const statements = splitScript(text).map((statement) => prefix + statement.text);
     if (statements.length === 0) return editor.current.focus();
+    const reason = refuseUnusedPragma(statements);
+    setRefusal(reason);
+    if (reason !== undefined) return setRun(undefined);
     store(
       'history',
       JSON.stringify([...new Set([text, ...readHistory()])].slice(0, historyEntriesMax)),
@@ -114,13 +119,14 @@ export const QueryPage = () => {
         onChange={(text) => store('draft', text)}
         onRun={() => void start('')}
       />
+      <Notice>{refusal}</Notice>
       {running && (
         <div class="empty">
           <Progress onCancel={() => running.abort()}>{progress}</Progress>
         </div>
       )}
       {!running && run && <RunResults {...run} />}
-      {!running && !run && (
+      {!running && !run && !refusal && (
         <Empty icon="query" title="Run a query">
           <p>
             <kbd>{navigator.userAgent.includes('Mac') ? '⌘' : 'Ctrl'}</kbd> <kbd>Enter</kbd> runs

@@ -1,45 +1,16 @@
 // What became of each statement of a script, and its result.
 import { useState } from 'preact/hooks';
-import type { Fate, Result, Run } from '#console/api/script.ts';
+import type { Result, Run } from '#console/api/script.ts';
 import { ownPlanPrefix } from '#console/sql/own-queries.ts';
 import { storageClassOf, textOf } from '#console/sql/values.ts';
 import { Empty, Notice, Panel } from '#console/widgets/basics.tsx';
 import { ExportButtons } from '#console/widgets/export.tsx';
-import { formatDuration, plural } from '#console/widgets/format.ts';
 import { Grid } from '#console/widgets/grid.tsx';
 import { PlanSteps } from '#console/widgets/plan.tsx';
-
-const fateNames: Readonly<Record<Exclude<Fate, 'done'>, string>> = {
-  failed: 'Failed',
-  cancelled: 'Cancelled',
-  'rolled-back': 'Rolled back',
-  unknown: 'May have been applied',
-  'result-lost': 'Applied, but its result was lost',
-};
-
-const warningOf = ({ results, skipped, rollback }: Run): string => {
-  const undone = results.filter(({ fate }) => fate === 'rolled-back').length;
-  return [
-    skipped > 0 && `${plural(skipped, 'later statement')} did not run.`,
-    rollback && 'The transaction was rolled back.',
-    rollback === 'left-open' && 'Run BEGIN and COMMIT together.',
-    undone > 0 && `${plural(undone, 'write')} ${undone === 1 ? 'was' : 'were'} undone.`,
-  ]
-    .filter(Boolean)
-    .join(' ');
-};
+import { describeResult, describeRun, fateNames } from './run-summary.ts';
 
 const titleOf = ({ sql, fate }: Result): string =>
   (fate === 'done' ? '' : `${fateNames[fate]}: `) + sql.replace(ownPlanPrefix, '').slice(0, 60);
-
-const summaryOf = ({ outcome, fate, ms }: Result): string => {
-  if (fate !== 'done') return fateNames[fate];
-  if (typeof outcome === 'string') return outcome;
-  const { columns, rows, changes, isTruncated } = outcome;
-  const what =
-    columns.length === 0 ? `${plural(changes, 'row')} changed` : plural(rows.length, 'row');
-  return `${isTruncated ? 'Only the first ' : ''}${what} · ${formatDuration(ms)}`;
-};
 
 export const RunResults = (run: Run) => {
   const [shown, setShown] = useState(run.results.length - 1);
@@ -60,12 +31,12 @@ export const RunResults = (run: Run) => {
             ))}
           </select>
         )}
-        <p role="status">{summaryOf(result)}</p>
+        <p role="status">{describeResult(result)}</p>
         {fate === 'done' && typeof outcome !== 'string' && outcome.columns.length > 0 && (
           <ExportButtons sql={sql} outcome={outcome} />
         )}
       </div>
-      <Notice tone="warn">{warningOf(run)}</Notice>
+      <Notice tone="warn">{describeRun(run)}</Notice>
       <ResultView key={shown} {...result} />
     </>
   );

@@ -17,9 +17,15 @@ export interface DeleteEffects {
   readonly isComplete: boolean;
   /** The triggers of the affected tables. What they do is not predicted. */
   readonly triggers: readonly string[];
+  /** An SQL expression that is true for as long as this prediction is. */
+  readonly stillHolds: string;
 }
 
 export const followedRowsMax = 100_000;
+
+/** All that defines a foreign key or a trigger. As a blob, it survives text that is not UTF-8. */
+const definitionsSql = `SELECT CAST(group_concat(sql ORDER BY type, name) AS BLOB) FROM sqlite_schema
+  WHERE (type = 'trigger' OR sql LIKE '%REFERENCES%') AND name NOT GLOB '_stockade_*'`;
 
 /** The effects of `DELETE FROM table WHERE condition`, apart from deleting those rows. */
 export const readDeleteEffects = async (
@@ -27,26 +33,38 @@ export const readDeleteEffects = async (
   table: string,
   condition: string,
 ): Promise<DeleteEffects> => {
+  const sources: string[] = [];
+  const readSource = async (select: string) => {
+    const value = (await query(select))[0]?.[0] ?? null;
+    sources.push(`(${select}) IS ${literalOf(value)}`);
+    return value;
+  };
+  // This comes first, so that a change of the schema during the other queries is noticed too.
+  await readSource(definitionsSql);
   const tables = (await listTables(query)).map(({ name }) => name);
   const keys = keysReachedFrom(table, await readForeignKeys(query, tables));
   const reached = reachedRowsSql(table, condition, keys, await readRowKeys(query));
   // A row that is reached in several ways counts once, with the action that decides its fate.
   // That is the first by alphabet: CASCADE, then those that refuse, then those that set a value.
-  const counts = await query(`SELECT name, outcome, count(*), sum(ways) FROM (${reached.definition}
-    SELECT name, count(*) AS ways, iif(max(effect = 'SELECTED'), 'SELECTED', min(effect)) AS outcome
-    FROM stockade_reached GROUP BY name, ${reached.keyColumns}) GROUP BY outcome, name`);
-  const affected = counts.map(([name]) => literalOf(String(name)));
+  const countsJson =
+    await readSource(`SELECT json_group_array(json_array(name, outcome, n, ways) ORDER BY outcome, name)
+    FROM (SELECT name, outcome, count(*) AS n, sum(ways) AS ways FROM (${reached.definition}
+      SELECT name, count(*) AS ways, iif(max(effect = 'SELECTED'), 'SELECTED', min(effect)) AS outcome
+      FROM stockade_reached GROUP BY name, ${reached.keyColumns}) GROUP BY outcome, name)`);
+  const counts: [table: string, action: string, rows: number, ways: number][] = JSON.parse(
+    String(countsJson),
+  );
+  const isComplete = counts.reduce((sum, [, , , ways]) => sum + ways, 0) < followedRowsMax;
+  const affected = counts.map(([name]) => literalOf(name));
   const triggers = await query(`SELECT name FROM sqlite_schema
     WHERE type = 'trigger' AND tbl_name COLLATE NOCASE IN (${affected.join(', ')}) ORDER BY name`);
   return {
     effects: counts
-      .map(([name, action, rows]) => ({
-        table: String(name),
-        action: String(action),
-        rows: Number(rows),
-      }))
+      .map(([name, action, rows]) => ({ table: name, action, rows }))
       .filter(({ action }) => action !== 'SELECTED'),
-    isComplete: counts.reduce((sum, [, , , ways]) => sum + Number(ways), 0) < followedRowsMax,
+    isComplete,
+    // Counts that stopped at the limit promise nothing.
+    stillHolds: sources.slice(0, isComplete ? 2 : 1).join(' AND '),
     triggers: triggers.map(([name]) => String(name)),
   };
 };

@@ -49,16 +49,28 @@ const keyLiteralFrom = (text: string): string => {
   }
 };
 
+const numberPattern = /^-?\d+(?:\.\d+)?(?:e[+-]?\d+)?$/i;
+const blobPattern = /^x'(?:[0-9a-f]{2})*'$/i;
+
+/** Whether SQLite converts a text to what the column stores (https://sqlite.org/datatype3.html). */
+const hasAffinity = ({ kind }: Table, type: string): boolean =>
+  kind === 'table' && !/^(?:ANY)?$|BLOB/i.test(type);
+
 const comparisonOf = (table: Table, { column, operator, text }: Filter): string => {
   const { type } = columnOf(table, column);
   const name = quoteName(column);
   if (operator === 'contains') return `instr(lower(${name}), lower(${literalOf(text)})) > 0`;
   if (operator === 'is' || operator === 'refers to') return `${name} = ${keyLiteralFrom(text)}`;
   if (operator === 'IS NULL' || operator === 'IS NOT NULL') return `${name} ${operator}`;
-  // A column without a type does not convert text to a number, and a text column must keep 007.
-  const isText = /CHAR|CLOB|TEXT/i.test(type);
-  const isBare = !isText && /^(?:-?\d+(?:\.\d+)?|x'(?:[0-9a-f]{2})*')$/i.test(text);
-  return `${name} ${operator} ${isBare ? text : literalOf(text)}`;
+  const asText = `${name} ${operator} ${literalOf(text)}`;
+  const isBlob = blobPattern.test(text);
+  if (hasAffinity(table, type) && !isBlob) return asText;
+  // The grid shows 7 and '7' alike, so each value is compared in its own class. No number is shown
+  // as 007.
+  const isCode = /^0\d/.test(text) && (operator === '=' || operator === '<>');
+  const other = isBlob || (numberPattern.test(text) && !isCode) ? text : literalOf(text);
+  const isText = `typeof(${name}) = 'text'`;
+  return `(${isText} AND ${asText} OR NOT ${isText} AND ${name} ${operator} ${other})`;
 };
 
 /**

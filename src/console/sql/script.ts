@@ -1,10 +1,19 @@
 // The statements of a script: their text, what they do, and which writes a rollback undoes.
-import { classify } from '#db/sql/statement-class.ts';
+import { classify, isDataChange } from '#db/sql/statement-class.ts';
 import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
+import {
+  changesResults,
+  isChange,
+  isSetting,
+  type Role,
+  unusedSettingRefusal,
+  unusedSettings,
+} from '#db/sql/unused-state.ts';
 
 export type StatementKind =
   /** `other` is BEGIN, ROLLBACK, or a pragma for the connection. */
-  | { readonly kind: 'read' | 'write' | 'other' }
+  | { readonly kind: 'read' | 'other' }
+  | { readonly kind: 'write'; readonly countsRows: boolean }
   /** `text` has no comments, because the server looks up only a short COMMIT after a failure. */
   | { readonly kind: 'commit'; readonly text: string }
   | { readonly kind: 'savepoint' | 'release' | 'rollback-to'; readonly name: string };
@@ -29,11 +38,46 @@ export const onOneLine = (sql: string): string =>
     })
     .join('');
 
+/** An unterminated comment is an illegal token. */
+const codeTokensOf = (sql: string) =>
+  tokensOf(sql).filter(({ start }) => !sql.startsWith('/*', start));
+
+/** Whether SQL has a clause with which a failed statement keeps its earlier changes. */
+export const hasFailClause = (sql: string): boolean =>
+  tokensOf(sql).some(
+    (token, at, tokens) =>
+      keywordOf(sql, token) === 'FAIL' &&
+      /^(?:OR|CONFLICT|RAISE)$/.test(
+        keywordOf(sql, tokens[at - (tokens[at - 1]?.kind === 'open' ? 2 : 1)]),
+      ),
+  );
+
+const roleOf = (sql: string): Role => {
+  const { access, pragma } = classify(sql, codeTokensOf(sql));
+  if (pragma !== undefined && isSetting(pragma)) return pragma;
+  return access === 'connection' ? 'control' : 'use';
+};
+
+/**
+ * Why a script may not run, if it sets a pragma that none of its statements uses. The server has
+ * this rule too, but gets the statements one by one, and so cannot know which is the last.
+ */
+export const refuseUnusedPragma = (statements: readonly string[]): string | undefined => {
+  const pragma = unusedSettings(statements.map(roleOf)).find((one) =>
+    isChange(one, ['foreign_keys']),
+  );
+  if (pragma === undefined) return undefined;
+  const { reason, hint } = unusedSettingRefusal(pragma, 'request');
+  return changesResults(pragma.name)
+    ? `Nothing ran. ${reason}; ${hint}.`
+    : `Nothing ran. PRAGMA ${pragma.name} lasts for one run, so it would have no effect. Run it together with the statements that need it, before them.`;
+};
+
 export const kindOf = (sql: string): StatementKind => {
-  const tokens = tokensOf(sql).filter(({ start }) => !sql.startsWith('/*', start));
+  const tokens = codeTokensOf(sql);
   const { access, verb } = classify(sql, tokens);
-  if (access === 'read') return { kind: verb === 'VACUUM' ? 'write' : 'read' };
-  if (access !== 'connection') return { kind: 'write' };
+  if (access === 'read' && verb !== 'VACUUM') return { kind: 'read' };
+  if (access !== 'connection') return { kind: 'write', countsRows: isDataChange(verb) };
   if (verb === 'COMMIT' || verb === 'END')
     return {
       kind: 'commit',

@@ -16,12 +16,18 @@ export const Command = (props: {
   const lines = [
     ['stockade', ...props.words],
     ['--server', location.origin],
-    ['--ca', 'client-ca.crt', '--user', identity.value?.user ?? ''],
+    ['--ca', 'CA_FILE', '--user', identity.value?.user ?? ''],
   ];
   return (
-    <Code>
-      {lines.map((words) => words.map(quoteWord).join(' ')).join(' \\\n  ')}
-      {props.output && ` > ${quoteWord(props.output)}`}
-    </Code>
+    <>
+      <Code>
+        {lines.map((words) => words.map(quoteWord).join(' ')).join(' \\\n  ')}
+        {props.output && ` > ${quoteWord(props.output)}`}
+      </Code>
+      <p>
+        <code>CA_FILE</code> is <code>stockade-data/https-ca.crt</code> after <code>npm start</code>{' '}
+        or <code>stockade up</code>, and otherwise the cluster's <code>client-ca.crt</code>.
+      </p>
+    </>
   );
 };

@@ -1,11 +1,10 @@
 // The SQL editor: CodeMirror with SQLite's dialect and completion from the schema.
+// It adds no closing bracket or quote, so that what runs is what was typed.
 import {
   acceptCompletion,
   autocompletion,
   type CompletionContext,
   type CompletionSource,
-  closeBrackets,
-  closeBracketsKeymap,
   completeFromList,
   completionKeymap,
   ifNotIn,
@@ -128,7 +127,6 @@ export const Editor = (props: {
           { key: 'Tab', run: acceptCompletion },
           // Enter begins a line, whether or not a completion has just appeared.
           ...completionKeymap.filter(({ key }) => key !== 'Enter'),
-          ...closeBracketsKeymap,
           ...defaultKeymap,
           ...historyKeymap,
         ]),
@@ -136,7 +134,6 @@ export const Editor = (props: {
         lineNumbers(),
         history(),
         bracketMatching(),
-        closeBrackets(),
         autocompletion({ icons: false, filterStrict: true, defaultKeymap: false }),
         syntaxHighlighting(highlighting),
         placeholder('SELECT * FROM …'),

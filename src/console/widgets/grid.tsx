@@ -9,7 +9,8 @@ import { Icon } from './basics.tsx';
 
 /** As in console.css. */
 const rowPx = 32;
-const characterPx = 7.6;
+/** 7.5, which a browser may round up for each character. */
+const characterPx = 8;
 const checkboxPx = 24;
 const linkPx = 24;
 const spareRows = 8;
@@ -38,11 +39,20 @@ interface GridProps extends Rows {
 
 const clamp = (value: number, min: number, max: number) => Math.max(min, Math.min(value, max));
 
-/** Widths follow from the first rows, so that they do not change while scrolling. */
+const numberLengthOf = (value: Row[number] | undefined): number =>
+  typeof value === 'bigint' || typeof value === 'number' ? textOf(value).length : 0;
+
+/**
+ * Widths follow from the first rows, so that they do not change while scrolling. Numbers count in
+ * all rows, because one that is cut off reads as another.
+ */
 const layoutOf = ({ columns, rows, linkOf }: GridProps) =>
   columns.map((name, at) => {
     const sample = rows.slice(0, sampleRows).map((row) => row[at] ?? null);
-    const characters = Math.max(...sample.map((value) => previewOf(value).length));
+    const characters = rows.reduce(
+      (longest, row) => Math.max(longest, numberLengthOf(row[at])),
+      Math.max(...sample.map((value) => previewOf(value).length)),
+    );
     const hasLinks = linkOf !== undefined && rows.some((row) => linkOf(row, name));
     const valuePx = clamp(characters, 6, 40) * characterPx + (hasLinks ? linkPx : 0);
     const headingPx = Math.min(name.length + 3, 40) * characterPx;

@@ -1,7 +1,8 @@
 // The one rule for work in progress: whatever would end or hide it asks first. That is closing its
 // panel, going to another page, logging out, and reloading or closing the tab.
-import { signal } from '@preact/signals';
+import { effect, signal } from '@preact/signals';
 import { useLayoutEffect } from 'preact/hooks';
+import { identity } from '#console/api/session.ts';
 import { Question } from './basics.tsx';
 
 interface Work {
@@ -21,6 +22,13 @@ interface Departure {
 
 const works = signal<readonly Work[]>([]);
 const pending = signal<Departure | undefined>(undefined);
+
+// The next user must not be asked about the work of the last.
+effect(() => {
+  if (identity.value !== undefined) return;
+  works.value = [];
+  pending.value = undefined;
+});
 
 const worksEndedBy = (from: Departure['from']): readonly Work[] =>
   works.value.filter(({ outlivesPage }) => from === 'console' || !outlivesPage);

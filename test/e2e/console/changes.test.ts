@@ -43,7 +43,7 @@ test('an edit or a delete misses a row that has taken the key, or has changed an
     await see(page, 'Nothing was changed');
     await button(page, 'Delete…').click();
     await applyEdit(page, 'Delete row');
-    await see(page, 'Deleted 0 of 1 row');
+    await see(page, 'Nothing was deleted');
     assert.deepEqual(await stored('SELECT id, city FROM person'), [1, 'Oslo']);
   }
 });

@@ -187,9 +187,16 @@ test('selected rows are deleted only after the question, which names the rows th
   await button(page, 'Delete 99 rows…').click();
   await cluster.execute(0, ['DELETE FROM PlaylistTrack WHERE rowid = 150']);
   await applyEdit(page, 'Delete 99 rows');
-  await see(page, 'Deleted 98 of 99 rows');
+  await see(page, 'Nothing was deleted');
+  await see(page, 'of 8,714');
+  await selectAll(page);
+  await page.getByLabel('Select row 101').uncheck();
+  await page.getByLabel('Select row 102').uncheck();
+  await button(page, 'Delete 98 rows…').click();
+  await applyEdit(page, 'Delete 98 rows');
+  await see(page, 'Deleted 98 rows');
   await see(page, 'of 8,616');
-  assert.equal(await countOf('PlaylistTrack WHERE rowid BETWEEN 102 AND 200'), 0);
+  assert.equal(await countOf('PlaylistTrack WHERE rowid BETWEEN 103 AND 201'), 0);
 });
 
 test('an implicit key of a blob and 64 bits is followed, and its cascades are counted', async (t) => {

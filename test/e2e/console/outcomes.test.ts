@@ -14,6 +14,7 @@ import {
   holdRequests,
   loseResponse,
   openTable,
+  restore,
   see,
   seeFirstRow,
   startSql,
@@ -97,7 +98,11 @@ test('a write whose response is lost is applied once, or is said to be in doubt'
   await openView(page, 'Query');
   for (const [text, script, summary] of [
     ['alone', "INSERT INTO once VALUES ('alone')", /^1 row changed/],
-    ['COMMIT', "BEGIN; INSERT INTO once VALUES ('committed'); COMMIT", /^0 rows changed/],
+    [
+      'COMMIT',
+      "BEGIN; INSERT INTO once VALUES ('committed'); COMMIT",
+      /^Committed · 1 row changed/,
+    ],
     ['step', "BEGIN; INSERT INTO once VALUES ('step'); COMMIT", /^Failed/],
   ] as const) {
     const { lost } = await loseResponse(page, text);
@@ -244,13 +249,6 @@ test('the login says so if the node hangs', async (t) => {
   await submitLogin(page, 'admin', node().password);
   await see(page.getByRole('alert'), 'This node is not responding');
 });
-
-const restore = async (page: Page, name: string, sql: string): Promise<void> => {
-  const file = { name, buffer: Buffer.from(sql), mimeType: 'text/plain' };
-  await page.locator('input[type=file]').setInputFiles(file);
-  await page.getByLabel('to confirm').fill('replace');
-  await applyEdit(page, 'Replace database');
-};
 
 test('SQL that is no dump gets its command, and a restore is still shown after a reload', async (t) => {
   const page = await open(t, 'backups');

@@ -135,7 +135,7 @@ export const runShownCommand = async (page: Page, cluster: Cluster): Promise<str
   const command = String(await page.locator('.code').textContent()).replace(/ > \S+$/, '');
   const words = execFileSync('sh', ['-c', `printf '%s\\n' ${command}`], { encoding: 'utf8' });
   const { ca, admin } = cluster.file;
-  const args = words.replace('client-ca.crt', ca).replace('\nowner', '\nadmin').trim().split('\n');
+  const args = words.replace('CA_FILE', ca).replace('\nowner', '\nadmin').trim().split('\n');
   const { code, stdout, stderr } = await stockade([
     ...args.slice(1),
     '--password-file',
@@ -143,4 +143,11 @@ export const runShownCommand = async (page: Page, cluster: Cluster): Promise<str
   ]);
   assert.equal(code, 0, stderr);
   return stdout;
+};
+
+export const restore = async (page: Page, name: string, sql: string): Promise<void> => {
+  const file = { name, buffer: Buffer.from(sql), mimeType: 'text/plain' };
+  await page.locator('input[type=file]').setInputFiles(file);
+  await page.getByLabel('to confirm').fill('replace');
+  await applyEdit(page, 'Replace database');
 };

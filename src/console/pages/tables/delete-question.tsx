@@ -1,14 +1,14 @@
-// Says what deleting some rows will do, and deletes them in one statement if the user agrees.
+// Says what deleting some rows will do, and deletes all of them or none if the user agrees.
 import { useState } from 'preact/hooks';
+import { runEdit } from '#console/api/edit.ts';
 import { queryWith } from '#console/api/hrana.ts';
 import { mayReadSchema } from '#console/api/session.ts';
-import { runEdit } from '#console/api/stream.ts';
 import {
   type DeleteEffect,
   followedRowsMax,
   readDeleteEffects,
 } from '#console/sql/delete-effects.ts';
-import { deleteSql, rowsConditionOf, type Table } from '#console/sql/table.ts';
+import { countSql, deleteSql, rowsConditionOf, type Table } from '#console/sql/table.ts';
 import { abbreviateLiterals, type Value } from '#console/sql/values.ts';
 import { Code, type Message, Notice, Question, Spinner } from '#console/widgets/basics.tsx';
 import { formatCount, plural } from '#console/widgets/format.ts';
@@ -25,14 +25,27 @@ const verbsByAction = new Map([
 const describeRows = ({ rows, table }: DeleteEffect): string =>
   `${plural(rows, 'row')} of ${table}`;
 
-const runDelete = async (sql: string, selected: number): Promise<Message> => {
+/** Undefined if nothing was deleted because the prediction no longer holds. */
+const runDelete = async (
+  table: Table,
+  rows: readonly (readonly Value[])[],
+  prediction = 'true',
+): Promise<Message | undefined> => {
+  const count = `(${countSql(table.name, [rowsConditionOf(table, rows)], false)})`;
   try {
-    const changes = await runEdit(sql);
-    if (changes === selected) return { tone: 'good', text: `Deleted ${plural(changes, 'row')}.` };
-    return {
-      tone: 'warn',
-      text: `Deleted ${changes} of ${plural(selected, 'row')}. The rest had changed or were already gone, perhaps through a cascade.`,
-    };
+    const outcome = await runEdit([
+      { name: 'present', holds: `${count} = ${rows.length}` },
+      { name: 'predicted', holds: prediction },
+      deleteSql(table, rows),
+      // The statement's own count would miss a selected row that a cascade has deleted first.
+      { name: 'gone', holds: `${count} = 0` },
+    ]);
+    if (outcome === 'predicted') return undefined;
+    if (outcome === 'applied')
+      return { tone: 'good', text: `Deleted ${plural(rows.length, 'row')}.` };
+    const trigger = outcome === 'gone' && table.mayHaveTriggers ? ', or a trigger has kept it' : '';
+    const text = `Nothing was deleted. A selected row has been changed or deleted meanwhile${trigger}.`;
+    return { tone: 'warn', text };
   } catch (error) {
     return { tone: 'bad', text: messageOf(error) };
   }
@@ -47,15 +60,19 @@ export const DeleteQuestion = (props: {
 }) => {
   const { table, rows } = props;
   const [isBusy, setBusy] = useState(false);
+  const [repeats, setRepeats] = useState(0);
   useWork(isBusy && 'The delete goes on, and you may not see whether it succeeds.');
   const sql = deleteSql(table, rows);
-  const { value, error, isLoading } = useLoad(
+  const loaded = useLoad(
     async (signal) => {
       if (!mayReadSchema()) throw new Error('your table rules hide the schema.');
-      return await readDeleteEffects(queryWith(signal), table.name, rowsConditionOf(table, rows));
+      const condition = rowsConditionOf(table, rows);
+      return { ...(await readDeleteEffects(queryWith(signal), table.name, condition)), repeats };
     },
-    [sql],
+    [sql, repeats],
   );
+  const { error, isLoading } = loaded;
+  const value = loaded.value?.repeats === repeats ? loaded.value : undefined;
   const { effects = [], triggers = [], isComplete = false } = value ?? {};
   const changes = effects.filter(({ action }) => verbsByAction.has(action));
   const obstacles = effects.filter(({ action }) => !verbsByAction.has(action));
@@ -64,18 +81,29 @@ export const DeleteQuestion = (props: {
 
   const confirm = async (): Promise<void> => {
     setBusy(true);
-    props.onDone(await runDelete(sql, rows.length));
+    const outcome = await runDelete(table, rows, value?.stillHolds);
+    if (outcome !== undefined) return props.onDone(outcome);
+    setRepeats(repeats + 1);
+    setBusy(false);
   };
 
   return (
     <Question
       title={`Delete ${plural(rows.length, 'row')} of ${table.name}?`}
       action={rows.length === 1 ? 'Delete row' : `Delete ${rows.length} rows`}
-      isDisabled={isLoading || (isCertain && obstacles.length > 0)}
+      isDisabled={
+        isLoading || (value ?? error) === undefined || (isCertain && obstacles.length > 0)
+      }
       isBusy={isBusy}
       onConfirm={() => void confirm()}
       onClose={() => leave({ from: 'page', proceed: props.onClose })}
     >
+      {repeats > 0 && (
+        <Notice tone="warn">
+          Nothing was deleted, because the effects on other rows have changed meanwhile. Check them
+          again.
+        </Notice>
+      )}
       <p>
         This cannot be undone. {isCertain && effects.length === 0 && 'No other row is affected.'}
       </p>

@@ -18,7 +18,7 @@ import { useWork } from '#console/widgets/work.tsx';
 
 type Progress =
   | { readonly kind: 'idle' | 'reading' | 'too-large' }
-  | { readonly kind: 'failed'; readonly message: string };
+  | { readonly kind: 'failed' | 'inexact'; readonly message: string };
 
 export const ExportDialog = (props: {
   readonly table: Table;
@@ -44,8 +44,9 @@ export const ExportDialog = (props: {
       if (isTruncated) return setProgress({ kind: 'too-large' });
       const columns = table.columns.map(({ name }) => name);
       const withoutRowids = rows.map((row) => row.slice(0, columns.length));
-      saveExport(table.name, format, { columns, rows: withoutRowids });
-      onClose();
+      const message = saveExport(table.name, format, { columns, rows: withoutRowids });
+      if (message === undefined) onClose();
+      else setProgress({ kind: 'inexact', message });
     } catch (error) {
       setProgress({ kind: 'failed', message: messageOf(error) });
     }
@@ -70,6 +71,7 @@ export const ExportDialog = (props: {
           </p>
         )}
         {progress.kind === 'reading' && <Spinner />}
+        {progress.kind === 'inexact' && <Notice tone="warn">{progress.message}</Notice>}
         {progress.kind === 'failed' && <Notice>{progress.message}</Notice>}
       </div>
       {!isTooLarge && (

@@ -1,8 +1,9 @@
 // Shows, edits or inserts one row. The statement that it shows is the one that it runs.
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { runEdit } from '#console/api/stream.ts';
+import { runEdit } from '#console/api/edit.ts';
 import type { ForeignKey } from '#console/sql/foreign-keys.ts';
 import {
+  type Changes,
   type Column,
   damagedBytesOf,
   hasDamagedText,
@@ -72,9 +73,20 @@ const parseDrafts = ({ table, row }: RowPanelProps, drafts: ReadonlyMap<string, 
 };
 
 const rowIsGone =
-  'Nothing was changed. The row may have been changed or deleted meanwhile; open it again.';
+  'Nothing was changed. The row may have been changed or deleted meanwhile, or a trigger has skipped it; open it again.';
 const rowIsSkipped =
   'Nothing was inserted. Another row may have the same unique value, or a trigger has skipped it.';
+
+/** The tables whose references follow an edit of these columns. */
+const tablesChangedBy = ({ table, foreignKeys }: RowPanelProps, changes: Changes): string[] => {
+  const keys = foreignKeys.filter(
+    ({ parent, to, onUpdate }) =>
+      parent === table.name &&
+      /^(?:CASCADE|SET)/.test(onUpdate) &&
+      to.some((name) => changes.has(name)),
+  );
+  return [...new Set(keys.map(({ child }) => child))];
+};
 
 export const RowPanel = (props: RowPanelProps) => {
   const { table, row, mayEdit, onClose } = props;
@@ -106,7 +118,9 @@ export const RowPanel = (props: RowPanelProps) => {
     setBusy(true);
     setFailure('');
     try {
-      if ((await runEdit(sql)) > 0) onClose();
+      // Otherwise a trigger that skips the row would keep its own changes.
+      if ((await runEdit([sql, { name: 'skipped', holds: 'changes() = 1' }])) === 'applied')
+        onClose();
       else if (row === undefined) setFailure(rowIsSkipped);
       else setRowGone(true);
     } catch (error) {
@@ -116,6 +130,7 @@ export const RowPanel = (props: RowPanelProps) => {
     props.onChanged();
   };
 
+  const followers = row === undefined ? [] : tablesChangedBy(props, changes);
   const verb = row === undefined ? 'Insert' : 'Save';
   return (
     <Panel title={`${row === undefined ? 'New row' : 'Row'} of ${table.name}`} onClose={close}>
@@ -150,6 +165,10 @@ export const RowPanel = (props: RowPanelProps) => {
               <small>The statement appears here before it runs.</small>
             )}
           </pre>
+          <Notice tone="warn">
+            {followers.length > 0 &&
+              `This also changes the rows of ${followers.join(' and ')} that refer to this one.`}
+          </Notice>
           <Notice>{isRowGone ? rowIsGone : failure}</Notice>
           <div class="toolbar">
             {row && (

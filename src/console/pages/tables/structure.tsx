@@ -2,6 +2,7 @@
 
 import { formatBytes } from '#base/text/size.ts';
 import { queryWith } from '#console/api/hrana.ts';
+import { listedTables } from '#console/api/session.ts';
 import { canFollow, type ForeignKey } from '#console/sql/foreign-keys.ts';
 import type { Table } from '#console/sql/table.ts';
 import { literalOf } from '#console/sql/values.ts';
@@ -28,6 +29,7 @@ export const Structure = (props: {
     },
     [table],
   ).value;
+  const seesAll = listedTables() === undefined;
   return (
     // biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard must be able to scroll it
     <div class="page" tabIndex={0}>
@@ -73,10 +75,10 @@ export const Structure = (props: {
           }}
         />
       </Card>
-      <Card title="Referenced by">
+      <Card title="Referenced by" note={!seesAll && 'tables outside your rules are not shown'}>
         <List
           items={foreignKeys.filter(({ parent }) => parent === table.name)}
-          empty="No foreign key refers to it."
+          empty={seesAll ? 'No foreign key refers to it.' : 'None of your tables refers to it.'}
           columns={{
             Table: ({ child }) => <a href={linkTo(child)}>{child}</a>,
             Columns: ({ from }) => <code>{from.join(', ')}</code>,

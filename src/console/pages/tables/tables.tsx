@@ -84,7 +84,10 @@ export const TablesPage = ({
         </header>
         <Notice>{listed.error}</Notice>
         {listed.isLoading && <Spinner />}
-        {tables && (
+        {tables && listedTables() && (
+          <Empty icon="table" title="Your table rules name no table that exists" />
+        )}
+        {tables && !listedTables() && (
           <Empty icon="table" title="There are no tables yet">
             Create one on the <a href="#/query">query page</a>, or load a database with{' '}
             <code>stockade restore</code>.

@@ -117,7 +117,10 @@ const mergeBackups = (reports: Reports): ClusterOverview['backups'] => {
   };
 };
 
-/** A forwarded request is listed once, with the voter that runs it. */
+/**
+ * A forwarded request is listed once, with the voter that runs it. A transaction's row stands for
+ * its running step too, because both end together.
+ */
 const mergeQueries = (reports: Reports): ClusterOverview['queries'] => {
   const runByVoters = new Set(
     reports
@@ -125,24 +128,33 @@ const mergeQueries = (reports: Reports): ClusterOverview['queries'] => {
       .filter(({ state }) => state !== 'forwarded')
       .map(({ id }) => id),
   );
-  // Only the member that queued writes knows that it has acknowledged them.
-  const acknowledgedById = new Map(
+  // Only the member that has the client knows what it has acknowledged, or committed in other steps.
+  const origins = new Map(
     reports
       .flatMap(({ reply }) => reply.queries)
-      .flatMap(({ id, acknowledged_writes }) =>
-        acknowledged_writes === undefined ? [] : [[id, { acknowledged_writes }] as const],
-      ),
+      .filter(({ state }) => state === 'forwarded')
+      .map((query) => [query.id, query]),
   );
   return reports
     .flatMap(({ name, reply }) =>
-      reply.queries.map(({ state, transactionState, ...query }) => ({
-        ...query,
-        ...acknowledgedById.get(query.id),
-        state: transactionState ?? state,
-        node: name,
-      })),
+      reply.queries.map(({ state, transactionState, ...query }) => {
+        const origin = origins.get(query.id);
+        const acknowledged = origin?.acknowledged_writes;
+        const cancels = query.cancels ?? origin?.cancels;
+        return {
+          ...query,
+          ...(acknowledged !== undefined && { acknowledged_writes: acknowledged }),
+          ...(cancels && { cancels }),
+          state: transactionState ?? state,
+          node: name,
+        };
+      }),
     )
-    .filter(({ id, state }) => state !== 'forwarded' || !runByVoters.has(id))
+    .filter((query) =>
+      query.state === 'forwarded'
+        ? !runByVoters.has(query.id)
+        : query.cancels !== 'its transaction',
+    )
     .sort(longestFirst);
 };
 

@@ -23,6 +23,9 @@ export const runningRequests = async (
   const waiting = new Set(node.writes.sequencer.waiting.map(({ requestId }) => requestId));
   return running.map((query) => {
     if (query.state !== 'proposed') return query;
+    // A BEGIN executes only if it has brought the first statement of its transaction.
+    if (query.id === executing && query.kind === 'transaction-open')
+      return { ...query, state: 'executing', cancels: 'its transaction' };
     if (query.id === executing) return { ...query, state: 'executing' };
     return waiting.has(query.id) ? { ...query, state: 'waiting' } : query;
   });

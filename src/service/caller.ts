@@ -36,6 +36,8 @@ export interface Caller {
   readonly isForwarded?: boolean;
   /** Of a batch of queued writes: those whose clients already have a response with status 200. */
   readonly acknowledgedWrites?: number;
+  /** Set when a step has committed a write, which then stays whatever happens to later ones. */
+  hasCommitted?: boolean;
   /** Set when a step is killed, so that no further step runs. */
   killedBy?: CodedError;
 }

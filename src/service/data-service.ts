@@ -190,7 +190,7 @@ export class DataService {
     try {
       const reply = await running.race(Promise.resolve(work()));
       if (reply.kind !== 'rows' || reply.rest === undefined) {
-        running.end();
+        running.endWith(reply);
         return reply;
       }
       const { next, close } = reply.rest;

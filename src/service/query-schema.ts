@@ -1,6 +1,6 @@
 // A running data request, as an API server reports it to its node.
 import * as Type from 'typebox';
-import { requestStates } from '#base/json/cluster-overview.ts';
+import { cancelScopes, requestStates } from '#base/json/cluster-overview.ts';
 import { amount, fields, text } from '#base/json/message-shape.ts';
 import { count } from '#base/json/shapes.ts';
 import { forwardKinds } from '#protocol/forward.ts';
@@ -22,6 +22,7 @@ export const runningQuerySchema = fields({
   statements: count(),
   /** The queued writes in it whose clients were told of success. */
   acknowledged_writes: Type.Optional(count()),
+  cancels: Type.Optional(Type.Enum(cancelScopes)),
   /** Elapsed time. */
   ms: amount,
 });

@@ -3,6 +3,7 @@
 
 import { CodedError } from '#base/errors.ts';
 import { Slab } from '#base/io/slab.ts';
+import type { CancelScope } from '#base/json/cluster-overview.ts';
 import { payloadBytesMax, resultIdleMs } from '#base/limits.ts';
 import { Histogram } from '#base/telemetry/histogram.ts';
 import { tokensOf } from '#db/sql/tokenizer.ts';
@@ -14,6 +15,7 @@ import type { Backend, RunningQuery } from './backend.ts';
 import { type Caller, requireAccess } from './caller.ts';
 import {
   continuedId,
+  type DataReply,
   type DataRequest,
   permissionsByKind,
   type RequestOptions,
@@ -28,7 +30,7 @@ import { withRqliteHabits } from './rqlite-habits.ts';
 export type KillResult = 'killed' | 'unknown' | 'proposed' | 'forwarded';
 
 /** An entry of the slow request log. */
-export type SlowRequest = Omit<RunningQuery, 'state'>;
+export type SlowRequest = Omit<RunningQuery, 'state' | 'cancels'>;
 
 export type RunningSql = RunningRequest & { readonly request: SqlRequest };
 
@@ -170,6 +172,13 @@ export class RunningRequest implements JobSignal {
     else this.#cleanups.push(cleanup);
   }
 
+  /** Ends it after its last reply. */
+  endWith(reply: DataReply): void {
+    const hasEntry = reply.kind === 'rows' ? reply.raftIndex > 0 : reply.kind === 'committed';
+    if (hasEntry && !this.isReadOnly) this.caller.hasCommitted = true;
+    this.end();
+  }
+
   end(): void {
     const cleanups = this.#cleanups ?? [];
     this.#cleanups = undefined;
@@ -267,7 +276,10 @@ export class RunningRequests {
       .map((running) => ({ running, elapsedMs: running.elapsedMs }))
       .sort((left, right) => right.elapsedMs - left.elapsedMs)
       .slice(0, listedRequestsMax)
-      .map(({ running }) => ({ ...this.#describe(running), state: running.state }));
+      .map(({ running }) => {
+        const cancels = cancelScopeOf(running);
+        return { ...this.#describe(running), state: running.state, ...(cancels && { cancels }) };
+      });
   }
 
   /** Kills the requests with this id. Proposed and forwarded requests are only reported. */
@@ -353,6 +365,22 @@ export class RunningRequests {
     };
   }
 }
+
+/** Undefined if this API server cannot know. */
+const cancelScopeOf = ({
+  caller,
+  request,
+  options,
+  isReadOnly,
+}: RunningRequest): CancelScope | undefined => {
+  if (request.kind === 'transaction-run' && !isReadOnly) return 'its transaction';
+  // A COMMIT may only be looking up its first attempt, and a load's steps have their own entries.
+  if (request.kind === 'transaction-commit' || request.kind === 'load-step') return undefined;
+  if (caller.hasCommitted === true) return 'the rest';
+  if (options.isStream !== true) return 'all';
+  // Only the node that has the client sees all steps of its request.
+  return caller.isForwarded === true ? undefined : 'all so far';
+};
 
 /** A half-closed client looks disconnected but may still be reading, so it gets this long. */
 const halfCloseGraceMs = 1000;

@@ -79,6 +79,7 @@ export const write = async (
   const outcome = resultOfProposal(known, request.kind !== 'load');
   const result = sql.unordered ? { ...outcome, warning: unorderedLimitWarning } : outcome;
   if (!sql.vacuum) return result;
+  caller.hasCommitted = true;
   const vacuumStartedMs = running.elapsedMs;
   const vacuumed = await vacuum(backend, caller, result);
   recorder.recordVacuum(caller.user, running.elapsedMs - vacuumStartedMs);

@@ -20,9 +20,36 @@ export type TransactionState = (typeof transactionStates)[number];
 
 export const queryStates = [...requestStates, ...transactionStates] as const;
 
-export const concurrentFlag = Type.Optional(
-  Type.Boolean({ description: 'An open transaction that does not hold the writer.' }),
-);
+/**
+ * What cancelling a request prevents or undoes. A libSQL request commits as it goes, so it has
+ * `all so far` until its first commit, and `the rest` from then on.
+ */
+export const cancelScopes = ['all', 'all so far', 'the rest', 'its transaction'] as const;
+
+export type CancelScope = (typeof cancelScopes)[number];
+
+/** The members of a running request, or of an open transaction. */
+export const listedQueryFields = {
+  id: Type.String(),
+  user: Type.String(),
+  address: Type.String(),
+  kind: Type.String(),
+  text: Type.String({ description: "A request's first statement, or a transaction's last." }),
+  statements: count(),
+  acknowledged_writes: Type.Optional(
+    count({ description: 'Queued writes whose clients were told of success.' }),
+  ),
+  cancels: Type.Optional(
+    Type.Enum(cancelScopes, {
+      description: 'What cancelling the request prevents or undoes. Absent if that is not known.',
+    }),
+  ),
+  concurrent: Type.Optional(
+    Type.Boolean({ description: 'An open transaction that does not hold the writer.' }),
+  ),
+  ms: count(),
+  state: Type.Enum(queryStates),
+};
 
 const node = Type.String({ description: 'The member that reported it.' });
 const time = Type.String({ description: 'RFC 3339.' });
@@ -60,23 +87,7 @@ export const clusterOverviewBody = closedObject(
         { description: 'Null if no voter that responded has a schedule.' },
       ),
     ),
-    queries: Type.Array(
-      closedObject({
-        node,
-        id: Type.String(),
-        user: Type.String(),
-        address: Type.String(),
-        kind: Type.String(),
-        text: Type.String(),
-        statements: count(),
-        acknowledged_writes: Type.Optional(
-          count({ description: 'Queued writes whose clients were told of success.' }),
-        ),
-        ms: count(),
-        state: Type.Enum(queryStates),
-        concurrent: concurrentFlag,
-      }),
-    ),
+    queries: Type.Array(closedObject({ node, ...listedQueryFields })),
     unanswered: Type.Array(Type.String(), {
       description: 'The members whose alarms, backups and requests are missing.',
     }),

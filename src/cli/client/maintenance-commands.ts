@@ -82,12 +82,12 @@ const formatRequests = (requests: RequestList['queries']): string => {
   if (requests.length === 0) return 'no requests are running\n';
   const rows = [
     ['id', 'node', 'user', 'from', 'state', 'seconds', 'statements', 'text'],
-    ...requests.map(({ id, node, user, address, state, ms, statements, text }) => [
+    ...requests.map(({ id, node, user, address, state, concurrent, ms, statements, text }) => [
       id,
       node,
       user,
       address,
-      state,
+      concurrent ? `${state} (concurrent)` : state,
       (ms / 1000).toFixed(1),
       String(statements),
       text,
@@ -127,7 +127,7 @@ const killCommand = clientCommand('kill')
         method: 'DELETE',
         path: `/queries/${encodeURIComponent(id)}?cluster`,
       });
-      process.stdout.write(`${id} is cancelled; no changes were applied\n`);
+      process.stdout.write(`${id} is cancelled; only what it had already committed stays\n`);
     }),
   );
 

@@ -1,7 +1,7 @@
 // What a member reports about itself for the view of the whole cluster. All of it is bounded, and
 // the sender truncates to these bounds.
 import * as Type from 'typebox';
-import { requestStates, transactionStates } from '#base/json/cluster-overview.ts';
+import { cancelScopes, requestStates, transactionStates } from '#base/json/cluster-overview.ts';
 import { count } from '#base/json/shapes.ts';
 import { forwardKinds } from '#protocol/forward.ts';
 
@@ -32,10 +32,11 @@ export const overviewSchema = Type.Object({
       state: Type.Enum(requestStates),
       /** Replaces `state` for an open transaction. */
       transactionState: Type.Optional(Type.Enum(transactionStates)),
-      concurrent: Type.Optional(Type.Boolean()),
       text: message,
       statements: count(),
       acknowledged_writes: Type.Optional(count()),
+      cancels: Type.Optional(Type.Enum(cancelScopes)),
+      concurrent: Type.Optional(Type.Boolean()),
       ms: count(),
     }),
     { maxItems: reportedQueriesMax },

@@ -1,5 +1,5 @@
 // The cluster page: health, members, alarms, charts and running requests of all members.
-import { useRef, useState } from 'preact/hooks';
+import { useRef } from 'preact/hooks';
 import type { ClusterOverview } from '#base/json/cluster-overview.ts';
 import { formatBytes } from '#base/text/size.ts';
 import {
@@ -13,21 +13,19 @@ import { getJson, may, request } from '#console/api/session.ts';
 import type { Status } from '#console/api/status.ts';
 import {
   Badge,
-  Button,
   Card,
-  Code,
   Figures,
   List,
   Notice,
   Page,
-  Question,
   Spinner,
   Time,
 } from '#console/widgets/basics.tsx';
 import { Chart } from '#console/widgets/chart.tsx';
 import { formatCount, formatDuration, plural } from '#console/widgets/format.ts';
-import { messageOf, useLoad } from '#console/widgets/load.ts';
+import { useLoad } from '#console/widgets/load.ts';
 import { Unanswered } from '#console/widgets/unanswered.tsx';
+import { RunningRequests } from './running-requests.tsx';
 
 interface Member {
   readonly id: string;
@@ -40,8 +38,6 @@ interface Member {
   /** The round trip, in seconds. */
   readonly time?: number;
 }
-
-type RunningRequest = ClusterOverview['queries'][number];
 
 /** One point of the charts. */
 interface Sample {
@@ -103,7 +99,7 @@ export const ClusterPage = () => {
           <Summary {...value} isStale={error !== undefined} />
           <Charts samples={history.current} />
           <Members members={value.members} />
-          <Requests queries={value.overview.queries} />
+          <RunningRequests queries={value.overview.queries} />
         </>
       )}
     </Page>
@@ -232,69 +228,3 @@ const Members = ({ members }: { readonly members: readonly Member[] }) => (
     />
   </Card>
 );
-
-const Requests = ({ queries }: { readonly queries: readonly RunningRequest[] }) => {
-  const [failure, setFailure] = useState('');
-  const [chosen, setChosen] = useState<RunningRequest>();
-  const cancel = (id: string): void => {
-    setChosen(undefined);
-    setFailure('');
-    request(`/queries/${encodeURIComponent(id)}?cluster`, { method: 'DELETE' }).catch(
-      (error: unknown) => setFailure(messageOf(error)),
-    );
-  };
-  const subject = chosen?.state.endsWith('in transaction') ? 'transaction' : 'request';
-  return (
-    <Card title="Running requests" note="on all members, without their values">
-      <Notice>{failure}</Notice>
-      <List
-        items={queries}
-        empty="Nothing is running."
-        // A button must not pass to another request between two refreshes.
-        keyOf={({ node, id }) => `${node} ${id}`}
-        columns={{
-          Statement: ({ text, statements }) => (
-            <span class="wrap">
-              <code>{text}</code>
-              {statements > 1 && ` (first of ${plural(statements, 'statement')})`}
-            </span>
-          ),
-          Node: ({ node }) => node,
-          User: ({ user }) => user,
-          State: ({ state }) => <Badge>{state}</Badge>,
-          From: ({ address }) => address,
-          Time: ({ ms }) => formatDuration(ms),
-          ...(may('kill') && {
-            Action: (query: RunningRequest) => (
-              <Button onClick={() => setChosen(query)}>End…</Button>
-            ),
-          }),
-        }}
-      />
-      {chosen && (
-        <Question
-          title={`End this ${subject} of ${chosen.user}?`}
-          action={`End ${subject}`}
-          onConfirm={() => cancel(chosen.id)}
-          onClose={() => setChosen(undefined)}
-        >
-          {chosen.acknowledged_writes === undefined ? (
-            <p>Nothing of it is applied, and its client gets an error.</p>
-          ) : (
-            <Notice>
-              <b>{plural(chosen.acknowledged_writes, 'acknowledged write')} would be lost.</b> A
-              client that queues a write is told of success at once, and gets no error.
-            </Notice>
-          )}
-          {chosen.statements > 0 && (
-            <p>
-              It has {plural(chosen.statements, 'statement')}
-              {chosen.statements > 1 && ', of which the first is'}:
-            </p>
-          )}
-          <Code>{chosen.text}</Code>
-        </Question>
-      )}
-    </Card>
-  );
-};

@@ -1,24 +1,16 @@
 // Lists and cancels the requests that are running on this node, or on any member.
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox';
 import * as Type from 'typebox';
-import { concurrentFlag, queryStates } from '#base/json/cluster-overview.ts';
-import { closedObject, count } from '#base/json/shapes.ts';
+import { listedQueryFields } from '#base/json/cluster-overview.ts';
+import { closedObject } from '#base/json/shapes.ts';
 import { empty } from '#http/openapi/schemas.ts';
 import { querySchema } from '#http/query-parameters.ts';
 import { forwardKinds } from '#protocol/forward.ts';
 import { refusalError, sendDone } from './replies.ts';
 
 const runningQuery = closedObject({
-  id: Type.String(),
-  user: Type.String(),
-  address: Type.String(),
+  ...listedQueryFields,
   kind: Type.Unsafe<string>(Type.Enum(forwardKinds)),
-  text: Type.String(),
-  statements: count(),
-  acknowledged_writes: Type.Optional(count()),
-  ms: count(),
-  state: Type.Enum(queryStates),
-  concurrent: concurrentFlag,
   node: Type.Optional(Type.String({ description: 'With cluster: the member that has it.' })),
 });
 
@@ -61,7 +53,7 @@ export const queriesRoutes: FastifyPluginAsyncTypebox = async (app) => {
       errors: ['not_found', 'not_killable', 'unreachable'],
     },
     schema: {
-      summary: 'Cancels a running request or a listed transaction. Nothing of it is applied.',
+      summary: 'Cancels a running request or a listed transaction. What it has committed stays.',
       querystring: querySchema('cluster'),
       params: Type.Object({ id: Type.String({ description: 'The id in the list.' }) }),
       response: { 200: empty('The request was cancelled.') },

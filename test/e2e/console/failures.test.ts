@@ -6,16 +6,18 @@ import { after, before, type TestContext, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { button, launchBrowser, openView, submitLogin } from '#test/e2e/support/browser.ts';
-import { endless, startPatientCluster } from '#test/e2e/support/token-users.ts';
+import { endless, runningAt, startPatientCluster } from '#test/e2e/support/token-users.ts';
 import { Cluster } from '#test/harness/cluster.ts';
 import { eventually } from '#test/harness/wait.ts';
 import {
   applyEdit,
   cell,
+  endRequest,
   field,
   holdRequests,
   loseResponse,
   openWatched,
+  requestRows,
   see,
   seeFirstRow,
   startSql,
@@ -76,6 +78,50 @@ test('ending a batch of queued writes says how many acknowledged ones are lost',
   const path = `/db/transaction/${(json as { id: string }).id}/commit`;
   await cluster.request(follower, path, { body: '' });
   assert.deepEqual(await stored('SELECT v FROM queued'), []);
+});
+
+test("a follower's request says what it has committed, and one that cannot be ended has no button", async (t) => {
+  const { page, follower, stored } = await openAtFollower(t, 'cluster', 'CREATE TABLE ended(v)');
+  const insert = (value: number) => `INSERT INTO ended VALUES (${value})`;
+  const pipeline = (...texts: readonly string[]) => {
+    const requests = texts.map((sql) => ({ type: 'execute', stmt: { sql } }));
+    return cluster.request(follower, '/v2/pipeline', { body: JSON.stringify({ requests }) });
+  };
+  const slow = `INSERT INTO ended ${endless}`;
+  const batch = pipeline(insert(1), slow, insert(2));
+  await endRequest(page, /RECURSIVE.* executing/, 'It has already committed writes');
+  await batch;
+  const transaction = pipeline('BEGIN', insert(3), slow);
+  const row = /last of 2 statements.* in transaction/;
+  await page.getByRole('row', { name: row }).waitFor();
+  assert.equal(await requestRows(page).count(), 1);
+  await endRequest(page, row, 'The whole transaction is rolled back');
+  await transaction;
+
+  const { at: leader } = await cluster.waitForLeader();
+  for (const [state, at, value, stopped] of [
+    ['proposed', leader, 4, cluster.indexes.filter((other) => other !== leader)],
+    ['forwarded', follower, 5, [leader]],
+  ] as const) {
+    const signal = (name: NodeJS.Signals): void => {
+      for (const one of stopped) process.kill(cluster.file.nodes[one]?.pid ?? assert.fail(), name);
+    };
+    signal('SIGSTOP');
+    const write = cluster.execute(at, [insert(value)]);
+    const listed = await eventually(`the write is ${state}`, async () =>
+      (await runningAt(cluster, at)).find((query) => query.state === state),
+    ).finally(() => signal('SIGCONT'));
+    await write;
+    // To wait for the page with members stopped would cause an election, so it gets the row late.
+    await page.route('**/cluster', async (route) => {
+      const json = { ...(await (await route.fetch()).json()), queries: [{ ...listed, node: 'n' }] };
+      await route.fulfill({ json });
+    });
+    await see(requestRows(page), state);
+    assert.equal(await requestRows(page).getByRole('button').count(), 0);
+    await page.unrouteAll({ behavior: 'wait' });
+  }
+  assert.deepEqual(await stored('SELECT v FROM ended'), [1, 4, 5]);
 });
 
 test('an edit is saved once if the leader dies before its response arrives', async (t) => {

@@ -151,3 +151,14 @@ export const restore = async (page: Page, name: string, sql: string): Promise<vo
   await page.getByLabel('to confirm').fill('replace');
   await applyEdit(page, 'Replace database');
 };
+
+/** The rows of the cluster page's running requests. */
+export const requestRows = (page: Page) =>
+  page.getByRole('region', { name: 'Running requests' }).locator('tbody tr');
+
+/** Ends the request in that row of the cluster page, whose question must have these texts. */
+export const endRequest = async (page: Page, row: RegExp, ...texts: readonly string[]) => {
+  await page.getByRole('row', { name: row }).getByRole('button').click();
+  for (const text of texts) await see(page.getByRole('dialog'), text);
+  await applyEdit(page, 'End ');
+};

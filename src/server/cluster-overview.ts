@@ -128,7 +128,7 @@ const mergeQueries = (reports: Reports): ClusterOverview['queries'] => {
       .filter(({ state }) => state !== 'forwarded')
       .map(({ id }) => id),
   );
-  // Only the member that has the client knows what it has acknowledged, or committed in other steps.
+  // Only the member that has the client knows what it has acknowledged, or committed earlier.
   const origins = new Map(
     reports
       .flatMap(({ reply }) => reply.queries)

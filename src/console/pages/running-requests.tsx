@@ -26,7 +26,7 @@ const keptByScope: Partial<Record<CancelScope | '', string>> = {
   'the rest': 'It has already committed writes, and these stay.',
 };
 
-/** What ending it does. The request goes on meanwhile, so each must hold after further steps too. */
+/** What ending it does. The request goes on meanwhile, so this must hold after further steps. */
 const promiseOf = (query: RunningRequest): string => {
   if (isTransaction(query)) {
     const note = query.concurrent

@@ -79,11 +79,11 @@ addEventListener(
   { capture: true },
 );
 
-/** The address can have a table's name and the values of filters. */
+/** The next user gets the same page, but not its table or the values of its filters. */
 const logOutAndForget = (): void => {
   logOut();
-  route.value = routeOf('');
-  history.replaceState(null, '', location.pathname);
+  route.value = routeOf(`#/${route.value.name}`);
+  history.replaceState(null, '', route.value.hash);
 };
 
 /** Empty follows the system. */

@@ -243,6 +243,8 @@ test('an export warns of text that is not UTF-8, and Structure of tables that it
   await page.getByRole('radio', { name: 'Structure' }).click();
   await see(page, 'tables outside your rules are not shown');
   await absent(page, 'No foreign key refers to it');
+  await button(page, 'Log out').click();
+  assert.equal(new URL(page.url()).hash, '#/tables');
 });
 
 test('a restore that a revocation ends says so, and the next user learns nothing of one', async (t) => {

@@ -44,7 +44,7 @@ export const untrueOf = (
 
 /** Gives the user `scripts` a new token, which revokes the last. The nodes notice by themselves. */
 export const renewToken = (t: TestContext, { file, portBase }: Cluster): Entrance => {
-  const { entry, bearer } = newUser('scripts', { perms: ['all'], password: undefined });
+  const { entry, bearer } = newUser('scripts', { perms: ['all'], password: null });
   const users = JSON.parse(readFileSync(file.auth, 'utf8')) as readonly { username: string }[];
   const others = users.filter(({ username }) => username !== entry.username);
   writeFileSync(`${file.auth}.new`, JSON.stringify([...others, entry]), { mode: 0o600 });

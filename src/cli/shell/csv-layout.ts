@@ -82,7 +82,8 @@ const findSeparator = (lines: readonly string[], choices: LayoutChoices): string
 const hasSpacesAfter = (separator: string, outline: string): boolean => {
   if (!/^[,;|]$/.test(separator)) return false;
   const starts = outline.split(separator).slice(1);
-  const filled = starts.filter((text) => /^ *[^ \r\n]/.test(text));
+  // People leave the space out before a quote, where many programs would not accept it.
+  const filled = starts.filter((text) => /^(?!") *[^ \r\n]/.test(text));
   return filled.length > 0 && filled.every((text) => text.startsWith(' '));
 };
 

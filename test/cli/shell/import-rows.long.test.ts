@@ -127,6 +127,7 @@ test('spaces after commas and commas at the ends give the clean table', async (t
     for (const file of [
       'id, name, city\n1, Ada, Bonn\n',
       '"id", "name", "city"\n1, "Ada", "Bonn"\n',
+      'id, name, city\n1,"Ada", Bonn\n',
       'id,name,city,\n1,Ada,Bonn,\n,,,\n',
       'id; name; city; \r\n1; Ada; Bonn; \r\n',
     ])

@@ -44,7 +44,7 @@ test('a title stops the import, empty rows are counted, and headings are trimmed
   await stores(rows, 'item,price\n  \nChair,12\n');
   await refuses(/title.*--skip 1\b/, 'Prices,,2026-01-31\nitem,price,count\nChair,12,1\n');
   await refuses(/title.*--skip 1\b/, 'sep=|\nitem|price\nChair|12\n');
-  await refuses(/line 2: a space stands before/, '"item","price"\n"Chair", "12"\n');
+  await refuses(/line 2: a space stands before/, 'item,price\n"Chair", "12"\n');
   await stores([['']], 'name\n""\n\n');
 });
 

@@ -30,6 +30,7 @@ import { migrations } from './migrations.ts';
 import { copyWithProbe, type ProbeOptions, takeReports } from './probe.ts';
 import { cpuMicrosecondsOf, memoryMiBOf, processKinds } from './process-tree.ts';
 import { createDatabase, measureRecovery, type RecoveryCost } from './recovery.ts';
+import { type ShellOptions, type ShellSubject, shellCosts } from './shell.ts';
 import { median, medianRatio } from './timing.ts';
 import { addUsers } from './users.ts';
 import { measureVectors } from './vectors.ts';
@@ -335,6 +336,23 @@ const importing = async (options: ImportOptions & Pick<Options, 'commit'>): Prom
   }
 };
 
+const shell = async (options: ShellOptions & Pick<Options, 'commit'>): Promise<void> => {
+  const subjects: ShellSubject[] = [];
+  for (const commit of new Set([undefined, options.commit])) {
+    const { name, programs } = await namedBuild(commit);
+    const cluster = await startNodes(3, programs, name);
+    const main = join(programs, 'src/cli/main.js');
+    subjects.push({ cluster, program: main, directory: join(directory, name) });
+  }
+  printHeadings('Workload', 'Rows', 'Takes (ms)', 'Speed ratio', 'CPU (ms)', 'CPU ratio');
+  for await (const { name, rowCount, costs } of shellCosts(subjects, directory, options)) {
+    const [own, other] = costs;
+    assert.ok(own);
+    const speed = [median(own.ms), ratioCell(other?.ms ?? [], own.ms)];
+    printRow(name, rowCount, ...speed, median(own.cpuMs), ratioCell(own.cpuMs, other?.cpuMs ?? []));
+  }
+};
+
 const recovery = async (options: { megabytes: number; commit?: string }): Promise<void> => {
   const { memory: memoryMiB } = program.opts<{ memory?: number }>();
   const database = join(directory, 'source.sqlite');
@@ -485,6 +503,15 @@ program
   .option('--commit <commit>', 'measure this commit instead')
   .option('--only <regex>', 'run the imports whose names match', '')
   .action(importing);
+program
+  .command('shell')
+  .description("the shell's start, .import and CSV, on three nodes")
+  .option('--import-rows <n>', 'short rows to import', Number, 300_000)
+  .option('--export-rows <n>', 'short rows to export', Number, 100_000)
+  .option('--rounds <n>', 'runs of each workload', Number, 5)
+  .option('--commit <commit>', 'compare with this commit')
+  .option('--only <regex>', 'run the workloads whose names match', '')
+  .action(shell);
 program
   .command('recovery')
   .description('a load, a backup, a drill, an undo, replacing a node and a rebuild, on three nodes')

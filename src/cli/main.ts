@@ -23,6 +23,7 @@ process.on('SIGUSR1', () => undefined);
 const loadCommands = async (name = ''): Promise<readonly CommandUnknownOpts[]> => {
   if (name === 'run') return [(await import('./run-command.ts')).runCommand];
   if (name === 'up') return [(await import('./up/up-command.ts')).upCommand];
+  if (name === 'shell') return [(await import('./shell/shell-command.ts')).shellCommand];
   if (['ready', 'status', 'nodes'].includes(name)) {
     return (await import('./cluster/status-commands.ts')).statusCommands;
   }

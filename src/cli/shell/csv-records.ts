@@ -136,7 +136,8 @@ class RecordParser {
     const isEmpty = fields.every((field, at) => field === '' && !quoted?.[at]);
     const line = this.#line;
     let lastLine = line;
-    for (const field of fields) lastLine += field.match(this.#lineBreak)?.length ?? 0;
+    if (quoted !== noneQuoted)
+      for (const field of fields) lastLine += field.match(this.#lineBreak)?.length ?? 0;
     this.records.push({ index: this.#index++, line, lastLine, fields, quoted, isEmpty });
     this.#line = lastLine + 1;
     return null;

@@ -1,6 +1,8 @@
 // Inserts the rows of `.import` in batches, and finds the row that makes a batch fail.
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { CodedError } from '#base/errors.ts';
 import { quoteName } from '#db/sql/names.ts';
+import type { BoundValue } from './connection.ts';
 import { badLine } from './csv-records.ts';
 import type { ImportPlan } from './import-plan.ts';
 import { findOrphan } from './import-references.ts';
@@ -48,6 +50,8 @@ export class BatchWriter {
   /** Rows that lack only a parent, which a later row of the same table may be. */
   #waiting: readonly Row[] = [];
   #waitingBatches = 0;
+  /** The batch that is being written. Once it has failed, nothing more is sent. */
+  #writing = Promise.resolve();
 
   constructor(session: ShellSession, table: string, plan: ImportPlan, interruptsBefore: number) {
     this.#session = session;
@@ -56,7 +60,7 @@ export class BatchWriter {
     this.#into = quoteName(table) + (plan.names ? `(${plan.names.map(quoteName).join()})` : '');
   }
 
-  /** Returns whether the batch is full, so that `flush` is due. */
+  /** Returns whether the batch is full, so that `send` is due. */
   add(row: Row): boolean {
     this.#batch.push(row);
     for (const field of row.record.fields) this.#batchCharacters += field.length;
@@ -64,8 +68,27 @@ export class BatchWriter {
     return valueCount >= batchValuesMax || this.#batchCharacters >= batchCharactersMax;
   }
 
-  /** @throws CodedError for the first bad row, after importing those before it */
+  /**
+   * Waits for the previous batch and starts this one, so that the next is read meanwhile.
+   *
+   * @throws CodedError for the first bad row, after importing those before it
+   */
+  async send(): Promise<void> {
+    await this.#writing;
+    this.#writing = this.#writeBatch();
+    // The next call reports it.
+    this.#writing.catch(() => undefined);
+    // The request leaves only in a turn of the event loop.
+    await nextTurn();
+  }
+
+  /** Like `send`, but waits for this batch too. */
   async flush(): Promise<void> {
+    await this.send();
+    await this.#writing;
+  }
+
+  async #writeBatch(): Promise<void> {
     const waiting = this.#waiting;
     this.#waiting = [];
     this.#batchCharacters = 0;
@@ -134,7 +157,9 @@ export class BatchWriter {
     if (interrupts > this.#interruptsBefore) throw new CodedError('killed', 'interrupted');
     const tuple = `(${this.#plan.readers.map(() => '?').join()})`;
     const statement = `INSERT INTO ${this.#into} VALUES ${rows.map(() => tuple).join()}`;
-    const values = rows.flatMap((row) => row.values);
+    // `flatMap` is much slower.
+    const values: BoundValue[] = [];
+    for (const row of rows) values.push(...row.values);
     const result = await connection.writeAtomically(statement, values).catch((error: unknown) => {
       if (error instanceof CodedError && mayHaveRun(error)) this.uncertain = rows;
       throw error;

@@ -156,7 +156,7 @@ class Import {
         const { plan, reader, writer } = this.#stages;
         if (record === plan.headings) continue;
         const row = reader.read(record);
-        if (row !== undefined && writer.add(row)) await writer.flush();
+        if (row !== undefined && writer.add(row)) await writer.send();
       }
     }
   }

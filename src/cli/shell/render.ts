@@ -1,25 +1,20 @@
 // Formats result rows, in the output modes of sqlite3.
-import { isUtf8 } from 'node:buffer';
 import stringWidth from 'string-width';
 import { escapeForTerminal } from '#base/text/escape.ts';
-import { quoteName, quoteString } from '#db/sql/names.ts';
+import { quoteName } from '#db/sql/names.ts';
 import type { SqlValue } from '#db/sqlite/connection.ts';
 import { encodeValue } from '#db/sqlite/results.ts';
-import { type Format, nullTextOf } from './format.ts';
+import type { Format } from './format.ts';
+import { formatDelimited, isDelimited } from './render-delimited.ts';
+import { literalOf, textOf } from './render-values.ts';
 import type { RowsResult } from './results.ts';
 
 /** The rows of one statement as text. Modes that are meant for people escape control characters. */
 export const formatRows = (result: RowsResult, format: Format): string => {
   const { style, mode } = format;
+  if (isDelimited(mode)) return formatDelimited(result, format);
   if (result.rows.length === 0 && style === 'sqlite3') return '';
   switch (mode) {
-    case 'list':
-    case 'tabs':
-      return formatDelimited(result, format, textOf);
-    case 'quote':
-      return formatDelimited(result, format, literalOf);
-    case 'csv':
-      return formatDelimited(result, format, csvField);
     case 'insert':
       return formatInserts(result, format);
     case 'json':
@@ -32,18 +27,6 @@ export const formatRows = (result: RowsResult, format: Format): string => {
     case 'table':
       return formatGrid(result, format, mode);
   }
-};
-
-const formatDelimited = (
-  { columns, rows }: RowsResult,
-  format: Format,
-  fieldOf: (value: SqlValue, format: Format) => string,
-): string => {
-  const { headers, separator = '|', rowSeparator = '\n' } = format;
-  const lineOf = (row: readonly SqlValue[]): string =>
-    row.map((value) => fieldOf(value, format)).join(separator) + rowSeparator;
-  const heading = headers ? lineOf(columns) : '';
-  return heading + rows.map(lineOf).join('');
 };
 
 const formatInserts = ({ columns, rows }: RowsResult, format: Format): string => {
@@ -74,59 +57,12 @@ const formatLines = ({ columns, rows }: RowsResult, format: Format): string => {
 const quoteIfNeeded = (name: string): string =>
   /^(?!table$)[a-z_]\w*$/i.test(name) ? name : quoteName(name);
 
-/** Turns `2` into `2.0`, so that a real is not read back as an integer. Also before an exponent. */
-const withPoint = (digits: string): string => digits.replace(/^-?\d+(?=e|$)/, '$&.0');
-
-const literalOf = (value: SqlValue): string => {
-  if (typeof value === 'string') return quoteString(value);
-  if (typeof value === 'number') return withPoint(encodeValue(value, ''));
-  if (value instanceof Uint8Array) return `X'${Buffer.from(value).toString('hex')}'`;
-  return String(value ?? 'NULL');
-};
-
-/** The shortest digits that give the same number, in the layout of sqlite3's format `%!.15g`. */
-const sqliteReal = (value: number): string => {
-  if (!Number.isFinite(value)) return value > 0 ? 'Inf' : '-Inf';
-  const size = Math.abs(value);
-  const needsExponent = size >= 1e15 || (size < 1e-4 && size > 0);
-  if (!needsExponent) return withPoint(String(value));
-  return withPoint(value.toExponential().replace(/(?<=e[+-])\d$/, '0$&'));
-};
-
-const textOf = (value: SqlValue, format: Format): string => {
-  const { style } = format;
-  if (typeof value === 'number') return style === 'sqlite3' ? sqliteReal(value) : literalOf(value);
-  if (!(value instanceof Uint8Array)) return String(value ?? nullTextOf(format));
-  // sqlite3 prints every BLOB as text, which cuts it at a zero byte and can give invalid UTF-8.
-  // Such BLOBs are shown in hexadecimal instead.
-  const isText = style === 'sqlite3' && isUtf8(value) && !value.includes(0);
-  return isText ? Buffer.from(value).toString() : literalOf(value).toLowerCase();
-};
-
 const jsonOf = (value: SqlValue, type: string, format: Format): string => {
   if (typeof value === 'number') return literalOf(value);
   if (format.style === 'stockade') return encodeValue(value, type);
   return value === null || typeof value === 'bigint'
     ? String(value)
     : JSON.stringify(textOf(value, format));
-};
-
-/** Both styles quote an empty text, which could otherwise not be told from NULL. */
-const needsQuotes = {
-  // What RFC 4180 requires, and a space that would seem to belong to the separator.
-  stockade: /^$|^ |["\r\n]/,
-  // Both kinds of quote, and all that is not visible ASCII.
-  sqlite3: /^$|["']|[^!-~]/,
-};
-
-const csvField = (value: SqlValue, format: Format): string => {
-  const text = textOf(value, format);
-  if (value === null) return text;
-  const isQuoted =
-    needsQuotes[format.style].test(text) ||
-    text.includes(format.separator ?? ',') ||
-    text === format.nullValue;
-  return isQuoted ? quoteName(text) : text;
 };
 
 const paddingFor = (text: string, width: number): string =>

@@ -16,7 +16,7 @@ import {
 } from './connection.ts';
 import { hasUnenforcedKeys, unenforcedKeysMessage } from './foreign-keys.ts';
 import type { Format } from './format.ts';
-import { formatRows } from './render.ts';
+import { formatDelimited, isDelimited } from './render-delimited.ts';
 import type { RowsResult, ShellResult } from './results.ts';
 import {
   beginsTransaction,
@@ -341,6 +341,10 @@ export class ShellSession {
 
   async #printResult(result: ShellResult): Promise<void> {
     if (result.kind === 'rows') {
+      // The other modes load the Unicode tables of string-width, which a script need not wait for.
+      const formatRows = isDelimited(this.format.mode)
+        ? formatDelimited
+        : (await import('./render.ts')).formatRows;
       await this.write(formatRows(result, this.format));
     } else if (result.kind === 'failed') {
       this.#shouldSuggestRestore ||= result.code === 'TRANSACTION_TIMEOUT';

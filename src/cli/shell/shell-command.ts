@@ -6,7 +6,7 @@ import { type ApiClient, withClient } from '#cli/client/api-client.ts';
 import { clientCommand } from '#cli/client/connection-options.ts';
 import { levels, type ShellConnection } from './connection.ts';
 import { type Format, type Mode, modes, setMode } from './format.ts';
-import type { ShellSession } from './session.ts';
+import { type RunDotCommand, ShellSession } from './session.ts';
 import { SingleStatements } from './single-statements.ts';
 import { addSqliteOptions } from './sqlite-options.ts';
 import { StreamConnection } from './stream-connection.ts';
@@ -34,6 +34,10 @@ const connect = async (client: ApiClient): Promise<ShellConnection> => {
   return new SingleStatements(client, mayWrite ? '/db/execute' : '/db/request');
 };
 
+/** Dot commands need much code, which a script of plain SQL should not wait for. */
+const runDotCommand: RunDotCommand = async (...args) =>
+  (await import('./dot-commands.ts')).runDotCommand(...args);
+
 const runInput = async (session: ShellSession, statements: readonly string[]): Promise<void> => {
   for (const argument of statements) {
     await session.addLine(argument);
@@ -56,10 +60,6 @@ export const shellCommand = clientCommand('shell')
   .addHelpText('after', '\nExample: stockade shell --mode csv "SELECT * FROM t"')
   .action((statements, { mode, level, ...options }) =>
     withClient(options, async (client) => {
-      // These load the Unicode tables of string-width, which other commands need not wait for.
-      const { runDotCommand } = await import('./dot-commands.ts');
-      const { ShellSession: Session } = await import('./session.ts');
-      const { runTerminal } = await import('./terminal.ts');
       const isForPeople = process.stdout.isTTY && (process.stdin.isTTY || statements.length > 0);
       const isInteractive = isForPeople && statements.length === 0;
       // Also reports connection and authentication errors before the first statement.
@@ -68,7 +68,7 @@ export const shellCommand = clientCommand('shell')
         ...initialFormat(mode, isForPeople && sqliteFormat.mode === undefined),
         ...sqliteFormat,
       };
-      const session = new Session({
+      const session = new ShellSession({
         runDotCommand,
         client,
         connection,
@@ -78,7 +78,8 @@ export const shellCommand = clientCommand('shell')
       });
       try {
         if (isForPeople) await session.noteUnenforcedKeys();
-        await (isInteractive ? runTerminal(session) : runInput(session, statements));
+        if (isInteractive) await (await import('./terminal.ts')).runTerminal(session);
+        else await runInput(session, statements);
       } finally {
         await session.close();
       }

@@ -20,8 +20,8 @@ export const listedRequestsMax = 500;
 export const authorizationCacheEntriesMax = 10_000;
 /** The total length of cached texts: 16 MiB at two bytes per character. */
 export const authorizationCacheCharactersMax = 8 * 1024 * 1024;
-/** Longer texts, such as dumps, are unlikely to be repeated. */
-export const authorizationCacheTextCharactersMax = 16 * 1024;
+/** Fits an INSERT with the most parameters. Longer texts are unlikely to be repeated. */
+export const authorizationCacheTextCharactersMax = 128 * 1024;
 /** A request with more distinct texts bypasses the cache, which it would only flush. */
 export const authorizationCacheRequestTextsMax = 2000;
 /** The literals of a larger request stay in its texts: finding them would delay other requests. */

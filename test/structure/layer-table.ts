@@ -131,6 +131,7 @@ export const moduleRules: readonly ModuleRule[] = [
       'base/telemetry/log-sink.ts',
       'backup/store/patient-store.ts',
       'backup/store/s3-store.ts',
+      'cli/shell/import-batches.ts',
     ],
   },
   { module: 'age-encryption', only: ['backup/encryption.ts'] },

@@ -92,7 +92,7 @@ test('the rules against wrong results hold on every way in', needsPython, async 
     const reload = () => cluster.request(0, '/auth/reload', { method: 'POST' });
     const readParts = async () => (await query(owner, [selectPartsSql]))[0] ?? [];
     // The other ways make one write, or a call for each statement.
-    for (const way of ways.filter(has('no rows')).filter(lacks('db', 'load', 'python'))) {
+    for (const way of ways.filter(has('no rows')).filter(lacks('db', 'load'))) {
       const entrance = renewToken(t, cluster);
       await reload();
       const running = way

@@ -162,11 +162,17 @@ export const countersAfter = (
   };
 };
 
+/** The error of a trigger does not say whether it came from RAISE(FAIL). */
+const mayHaveKeptRows = ({ text }: ClassifiedSql, failure: Failure): boolean =>
+  failure.code === 'RESPONSE_TOO_LARGE' ||
+  failure.extended_code === 'SQLITE_CONSTRAINT_TRIGGER' ||
+  (failure.code === 'SQLITE_CONSTRAINT' && /\bOR\s+FAIL\b/i.test(text));
+
 const rowidWithoutReport = ({ rowid }: StreamCounters, sql: ClassifiedSql, result: Output) => {
   if (!mayInsert(sql)) return rowid;
-  // A script, or a write whose result was not delivered, may have inserted rows without reporting a
-  // rowid. The previous rowid would then name the wrong row, so the stream has none.
+  // A script, or a write that has failed, may have inserted rows without reporting a rowid. The
+  // previous rowid would then name the wrong row, so the stream has none.
   const isFailure = result instanceof Failure;
-  if (sql.parts !== undefined || (isFailure && result.code === 'RESPONSE_TOO_LARGE')) return '0';
+  if (sql.parts !== undefined || (isFailure && mayHaveKeptRows(sql, result))) return '0';
   return rowid === '0' && !isFailure ? knownZero : rowid;
 };

@@ -83,6 +83,18 @@ test('after a failed INSERT, a stream gives the rowid of a stored row, or refuse
   assert.equal(await db.value('SELECT group_concat(id) FROM child'), '1,5');
 });
 
+test('a stream has no rowid after an INSERT that FAIL may have left rows of', async (t) => {
+  const { db } = await open(t);
+  await db.run(`CREATE TRIGGER stop AFTER INSERT ON child BEGIN SELECT RAISE(FAIL, 'stop'); END`);
+  for (const failing of [
+    "INSERT OR FAIL INTO parent(code) VALUES ('b'), ('a')",
+    'INSERT INTO child VALUES (1)',
+  ]) {
+    const texts = ['INSERT INTO parent DEFAULT VALUES', failing, 'SELECT last_insert_rowid()'];
+    assert.equal(await db.run(...texts), 'ok SQLITE_CONSTRAINT SQLITE_AUTH');
+  }
+});
+
 test('once a part of a script is committed, no error says that nothing was changed', async (t) => {
   const { server, db, post } = await open(t);
   const insert = 'INSERT INTO child VALUES (1)';

@@ -1,6 +1,7 @@
 """Queries that are large, or over many rows, give what Django's own backend gives."""
 
 import sqlite3
+import uuid
 import zoneinfo
 from datetime import UTC, date, datetime, timedelta
 
@@ -157,3 +158,10 @@ def test_a_worker_of_xdist_keeps_its_database_in_memory(shop, monkeypatch):
     for name, is_in_memory in ("test__gw0", True), ("kept.sqlite3_gw0", False):
         monkeypatch.setitem(connection.settings_dict, "TEST", {"NAME": name})
         assert ("mode=memory" in connection.creation._get_test_db_name()) == is_in_memory
+
+
+def test_uuids_have_their_version_and_differ(shop):
+    store(shop, [{}] * 50)
+    rows = connection.cursor().execute("SELECT UUIDV4() FROM shop_sample").fetchall()
+    assert len(set(rows)) == 50
+    assert all(uuid.UUID(text, version=4).hex == text for (text,) in rows)

@@ -48,9 +48,10 @@ def _reverse(text: str) -> str:
 
 
 def _uuid4() -> str:
-    digits = "substr(hex(randomblob(8)), 1, {})".format
-    variant = "substr('89ab', 1 + (random() & 3), 1)"
-    return f"lower({digits(12)} || '4' || {digits(3)} || {variant} || {digits(15)})"
+    """The bits that are not random are the version and the variant."""
+    high = f"(random() & ~{0xF000}) | {0x4000}"
+    low = f"(random() & {2**62 - 1}) | (1 << 63)"
+    return f"printf('%016x%016x', {high}, {low})"
 
 
 FUNCTIONS: dict[str, Callable[..., str]] = {

@@ -27,8 +27,8 @@ const finders: Readonly<Record<ObjectionKind, (schema: ClusterSchema) => readonl
 
 /**
  * @param before the objects to which SQL text has added. Their faults do not count.
- * @param replaced those that the load replaces. Their patterns have our meaning already, so a backup
- *   of this cluster changes none.
+ * @param replaced those that the load replaces. Their patterns have our meaning already, so a
+ *   backup of this cluster changes none.
  */
 export const findObjections = (
   schema: ClusterSchema,

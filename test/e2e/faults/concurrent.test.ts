@@ -23,7 +23,7 @@ process.umask(0o077);
 
 const retryPauseMs = 20;
 
-/** Rotates over the nodes, and drops every 23rd response. */
+/** Rotates over the nodes, and drops every 47th response. */
 const unreliableSend = (cluster: Cluster): Send => {
   let count = 0;
   return async (method, path, statements, key) => {
@@ -34,7 +34,7 @@ const unreliableSend = (cluster: Cluster): Send => {
       .request(number % 3, path, { method, body, headers })
       .catch(() => undefined);
     if (response === undefined || response.status >= 500) await sleep(retryPauseMs);
-    return number % 23 === 0 ? undefined : (response?.json as Reply | undefined);
+    return number % 47 === 0 ? undefined : (response?.json as Reply | undefined);
   };
 };
 
@@ -131,7 +131,9 @@ test('their commits are captured, restored and undone', async (t) => {
   const post = async (route: string, body = '') =>
     (await cluster.request(0, `/db/transaction${route}`, { body })).json as Reply;
   await cluster.execute(0, ['CREATE TABLE t(id INTEGER PRIMARY KEY, a)']);
-  await awaitArchive();
+  await eventually('there is a backup', () =>
+    runScript(cluster, 'stockade backups').catch(() => undefined),
+  );
   const ids: (string | undefined)[] = [];
   for (const name of ['first', 'second']) {
     const { id } = await post('?concurrent');

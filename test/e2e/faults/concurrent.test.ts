@@ -155,8 +155,9 @@ test('their commits are captured, restored and undone', async (t) => {
   assert.deepEqual(restored.prepare('SELECT * FROM t').raw().all(), [[2, 'second']]);
   restored.close();
   assert.deepEqual(await cluster.query(0, 'SELECT * FROM t'), [[1, 'first']]);
+  const directory = cluster.file.nodes[0]?.data ?? assert.fail();
   await cluster.stop();
-  const events = storedEvents(cluster.file.nodes[0]?.data ?? '').map(({ text }) =>
+  const events = storedEvents(directory).map(({ text }) =>
     JSON.parse(text),
   );
   assert.partialDeepStrictEqual(events, [

@@ -36,6 +36,7 @@ for (const [name, file, module, find, replacement] of [
       ...testProgramOptions,
       `--import=${hook.href}`,
       '--test-reporter=tap',
+      '--test-name-pattern=one by one|reserved rowids',
       program,
     ];
     const env = { ...process.env, ['NODE_TEST_CONTEXT']: undefined };

@@ -157,9 +157,7 @@ test('their commits are captured, restored and undone', async (t) => {
   assert.deepEqual(await cluster.query(0, 'SELECT * FROM t'), [[1, 'first']]);
   const directory = cluster.file.nodes[0]?.data ?? assert.fail();
   await cluster.stop();
-  const events = storedEvents(directory).map(({ text }) =>
-    JSON.parse(text),
-  );
+  const events = storedEvents(directory).map(({ text }) => JSON.parse(text));
   assert.partialDeepStrictEqual(events, [
     { op: 'INSERT', new_row_id: 2 },
     { op: 'INSERT', new_row_id: 1 },

@@ -30,7 +30,7 @@ for (const [name, file, module, find, replacement] of [
 ] as const)
   test(`the tests catch a leader that ${name}`, () => {
     const query = new URLSearchParams({ module, find, replacement });
-    const hook = new URL(`./mutant-hook.ts?${query.toString()}`, import.meta.url);
+    const hook = new URL(`./mutant-main.ts?${query.toString()}`, import.meta.url);
     const program = join(import.meta.dirname, `${file}.long.test.ts`);
     const options = [
       ...testProgramOptions,

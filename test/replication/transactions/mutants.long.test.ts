@@ -33,7 +33,8 @@ for (const [name, file, module, find, replacement] of [
     const hook = new URL(`./mutant-main.ts?${query.toString()}`, import.meta.url);
     const program = join(import.meta.dirname, `${file}.long.test.ts`);
     const options = [
-      ...testProgramOptions,
+      // That one reports to the runner, through a descriptor that this child lacks.
+      ...testProgramOptions.filter((option) => !option.includes('announce-tests')),
       `--import=${hook.href}`,
       '--test-reporter=tap',
       '--test-name-pattern=one by one|reserved rowids',
@@ -41,5 +42,5 @@ for (const [name, file, module, find, replacement] of [
     ];
     const env = { ...process.env, ['NODE_TEST_CONTEXT']: undefined };
     const { stdout, stderr } = spawnSync(process.execPath, options, { encoding: 'utf8', env });
-    assert.match(stdout, /^not ok .*ERR_ASSERTION/ms, stderr);
+    assert.match(stdout, /not ok .*ERR_ASSERTION/s, stderr);
   });

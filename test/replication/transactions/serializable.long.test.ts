@@ -15,12 +15,12 @@ test('concurrent transactions give the results of running one by one in the orde
   await send('POST', '/db/execute', schema);
   const history = new History(send);
   const { counts } = history;
-  const goesOn = (): boolean => counts.commits + counts.conflicts < (isFullSize ? 10_000 : 400);
+  const goesOn = (): boolean =>
+    counts.commits < (isFullSize ? 10_000 : 350) || counts.conflicts < 20;
   await Promise.all([1, 2, 3, 4, 5, 6].map((seed) => history.runClient(seed, goesOn)));
   t.diagnostic(JSON.stringify(counts));
   await history.check(
     async (sql) => (await send('POST', '/db/query', [sql]))?.results?.[0]?.values ?? [],
   );
   assert.equal(counts.lost, 0);
-  assert.ok(counts.commits > 100 && counts.conflicts > 10, JSON.stringify(counts));
 });

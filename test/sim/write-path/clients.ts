@@ -67,6 +67,7 @@ interface Operation {
   readonly commitIndex: number;
   /** The node's term then. */
   readonly term: number;
+  readonly raft: Incarnation['node']['raft'];
   readonly isConcurrent?: true;
   readonly done: () => void;
 }
@@ -136,10 +137,13 @@ export class WritePathClients implements Workload {
         if (!world.slow.acceptsWrites(incarnation.node.id)) return;
         const { commitIndex } = world.checks;
         const writer = this.#writerOf(incarnation);
-        const { term } = incarnation.node.raft.softState;
-        const operation = { command: this.#command(user), writer, commitIndex, term, done };
+        const { raft } = incarnation.node;
+        const { term } = raft.softState;
+        const operation = { command: this.#command(user), writer, commitIndex, term, raft, done };
         if (world.random.chance(0.2)) this.#transact(operation);
-        else if (world.random.chance(0.25)) this.#transactConcurrently(operation);
+        // Runs with slow faults are about who leads, which these do not affect.
+        else if (!world.hasSlowFaults && world.random.chance(0.25))
+          this.#transactConcurrently(operation);
         else if (world.random.chance(0.15)) this.#read(operation);
         else
           writer.sequencer.submit(
@@ -207,7 +211,7 @@ export class WritePathClients implements Workload {
       }
     };
     const onBegun = this.#expectOneResponse(writer, (refusal?: WriteRefusal) => {
-      if (refusal === undefined) writer.later(random.below(4), () => proceed(''));
+      if (refusal === undefined) writer.later(this.#pauseMs(), () => proceed(''));
       else onAborted();
     });
     sequencer.hold({ ...call, kind: 'begin' }, onBegun, onAborted);
@@ -224,24 +228,36 @@ export class WritePathClients implements Workload {
     const { sequencer } = operation.writer;
     const call = { ...callOf(command, this.#world), term: operation.term };
     let steps = 1 + random.below(3);
+    /** A late commit waits for its node to lead again. */
+    const commit = (stepResults: string, waitsLeft: number): void => {
+      const { role, term } = operation.raft.softState;
+      if (waitsLeft > 0 && (role !== 'leader' || term === operation.term)) {
+        operation.writer.later(20, () => commit(stepResults, waitsLeft - 1));
+        return;
+      }
+      const respond = this.#expectWrite(operation, stepResults);
+      sequencer.submit({ ...call, kind: 'commit' }, (reply) => {
+        if (reply.kind === 'outcome') this.#world.counts.concurrentCommits += 1;
+        respond(reply);
+      });
+    };
     const proceed = (stepResults: string): void => {
       steps -= 1;
       if (steps >= 0)
         sequencer.submitStep({ ...call, kind: 'step' }, this.#expectStep(operation, call, proceed));
       else if (random.chance(0.1)) this.#transact(operation, call);
       else {
-        const isLate = random.chance(0.05);
+        const isLate = random.chance(0.1);
         if (isLate) this.#bounceLeadership();
-        operation.writer.later(isLate ? 100 : 0, () => {
-          const respond = this.#expectWrite(operation, stepResults);
-          sequencer.submit({ ...call, kind: 'commit' }, (reply) => {
-            if (reply.kind === 'outcome') this.#world.counts.concurrentCommits += 1;
-            respond(reply);
-          });
-        });
+        commit(stepResults, isLate ? 50 : 0);
       }
     };
     proceed('');
+  }
+
+  #pauseMs(): number {
+    const { random } = this.#world;
+    return random.below(random.chance(0.05) ? 100 : 4);
   }
 
   #abort({ command, done }: Operation): void {
@@ -267,8 +283,7 @@ export class WritePathClients implements Workload {
       if (seen !== '' && !this.#logged.has(seen))
         world.fail(`${command.id} sees ${seen}, which is not committed`);
       transaction.add(step, reply);
-      const pauseMs = world.random.below(world.random.chance(0.05) ? 100 : 4);
-      writer.later(pauseMs, () => proceed(Buffer.from(reply.json).toString()));
+      writer.later(this.#pauseMs(), () => proceed(Buffer.from(reply.json).toString()));
     });
   }
 

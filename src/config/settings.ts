@@ -313,7 +313,7 @@ export const sections = {
   db: {
     foreignKeys: flag(
       true,
-      'Enforce foreign keys. Chosen when a cluster is created; a node without this setting follows its cluster.',
+      'Enforce foreign keys. Chosen when a cluster is created; a node without this setting follows its cluster. Writing `true` also turns off the guard on REPLACE.',
     ),
     extensions: extensionList(
       'SQLite extensions to load, each with path, sha256, functions, modules and deterministic. They are trusted code.',

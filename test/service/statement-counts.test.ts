@@ -88,7 +88,7 @@ test('a failed statement counts once, with its code', async (t) => {
     ({ user, errors, text }) => `${user} ${errors} ${text}`,
   );
   assert.ok(lines.includes('only-query 1 delete from "t" where id = ?'), lines.join('\n'));
-  const failed = 'admin 1 update "t" set "a" = ?, "b" = "t"."c" where "d" in (?)';
+  const failed = 'admin 1 update "t" set "a" = ?, ? = "t"."c" where ? in (?)';
   assert.ok(lines.includes(failed), lines.join('\n'));
   assert.ok(lines.includes('admin 0 create table "named" ("a" default ?)'), lines.join('\n'));
 

@@ -67,10 +67,12 @@ test('a misspelt column in double quotes is an error, and a value of an INSERT i
   assert.deepEqual(statuses, ['paid', 'open', 'due', 'late', 'lost']);
 });
 
-test('SQL text that is loaded keeps its double-quoted strings', async () => {
+test('SQL text that is loaded has double-quoted strings only where a dump needs them', async () => {
   await strict.run(invoices);
-  await strict.post('/db/load', 'DELETE FROM invoice WHERE status = "open";');
-  assert.deepEqual(await strict.rows('SELECT * FROM invoice'), [['paid']]);
+  const { text } = await strict.post('/db/load', 'DELETE FROM invoice WHERE status = "open";');
+  assert.match(text, /no such column/);
+  await strict.post('/db/load', 'INSERT INTO invoice VALUES ("due");');
+  assert.deepEqual(await strict.rows('SELECT * FROM invoice'), [['paid'], ['open'], ['due']]);
 });
 
 test("with the leader's compat.rqlite, double quotes make a string on /db, but not in the shell", async () => {

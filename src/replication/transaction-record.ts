@@ -62,7 +62,7 @@ export class TransactionRecord {
 
   /** Call it for each step whose result its client gets. */
   add(step: TransactionStep, result: RanStep): void {
-    const { firstRowids, logged, onlyReads } = result;
+    const { firstRowids = [], logged, onlyReads } = result;
     if (onlyReads && result.kind === 'ran') return;
     // The command is a view of a larger chunk from the pipe. Without a copy, that whole chunk would
     // stay in memory until the transaction ends.
@@ -73,7 +73,7 @@ export class TransactionRecord {
       this.replayedBytes += 2 * command.length + stepOverheadBytes;
     }
     if (onlyReads) return;
-    const asRun = withRowids(command, step.rowids ?? [], firstRowids ?? []);
+    const asRun = withRowids(command, step.rowids ?? [], firstRowids);
     const part = logged === undefined ? asRun : partOfStep(asRun, logged);
     this.#logged.push(part);
     this.loggedBytes += part.length;

@@ -33,6 +33,9 @@ import type { HeldBegin, ReplayedStep, StepResult, TransactionStep } from './wri
 /** Reads that are not recorded are numbered from here, so they draw random numbers of their own. */
 const firstReadNumber = 2 ** 31;
 
+/** More than a rowid adds to a command. */
+const rowidBytesMax = 24;
+
 /** What a replay compares: rows, counts, rowids and errors. */
 export const digestOf = (json: Uint8Array): string => hash('sha256', json, 'base64');
 
@@ -56,7 +59,7 @@ export class InteractiveTransaction {
   readonly #machine: StateMachine;
   readonly #begin: HeldBegin;
   /** The steps that did more than read. */
-  readonly #steps: { readonly encoded: Uint8Array; readonly parsed: ParsedCommand }[] = [];
+  readonly #steps: { readonly encode: () => Uint8Array; readonly parsed: ParsedCommand }[] = [];
   readonly #failures: Failures = new Map();
   readonly #rowids: StepRowids;
   #session: Session | undefined;
@@ -74,7 +77,7 @@ export class InteractiveTransaction {
 
   /** The command that replays the steps so far. */
   commandOf(commit?: TransactionCommit): Command {
-    const steps = this.#steps.map(({ encoded }) => encoded);
+    const steps = this.#steps.map(({ encode }) => encode());
     return transactionCommandOf(this.#begin, steps, commit);
   }
 
@@ -156,7 +159,7 @@ export class InteractiveTransaction {
     if (this.#bytes + encoded.length > payloadBytesMax) return tooLarge;
     const result = this.#run(parsed, render, false);
     if (result === undefined) return mixedForeignKeys;
-    this.#keep(commandAsRun(step), parsed);
+    this.#keep(step, parsed);
     return this.#bytes > payloadBytesMax ? tooLarge : this.#stepResult(step, result, false);
   }
 
@@ -186,8 +189,7 @@ export class InteractiveTransaction {
       elements.size === command.statements.length
         ? undefined
         : command.statements.flatMap((element, at) => (elements.has(element) ? [at] : []));
-    const encoded = commandAsRun(step);
-    this.#keep(logged ? partOfStep(encoded, logged) : encoded, { ...parsed, statements: writes });
+    this.#keep(step, { ...parsed, statements: writes }, logged);
     return this.#bytes > payloadBytesMax ? tooLarge : this.#stepResult(step, result, false, logged);
   }
 
@@ -204,9 +206,16 @@ export class InteractiveTransaction {
     return result;
   }
 
-  #keep(encoded: Uint8Array, parsed: ParsedCommand): void {
-    this.#steps.push({ encoded, parsed });
-    this.#bytes += encoded.length;
+  /** Rowids are put into the command only for the commit, because most replays are undone. */
+  #keep(step: ParsedStep, parsed: ParsedCommand, logged?: readonly number[]): void {
+    const { command, rowids = [], firstRowids } = step;
+    const loggedPartOf = (whole: Uint8Array) => (logged ? partOfStep(whole, logged) : whole);
+    const part = loggedPartOf(command);
+    const encode = (): Uint8Array =>
+      rowids.length === 0 ? part : loggedPartOf(withRowids(command, rowids, firstRowids));
+    this.#steps.push({ encode, parsed });
+    this.#bytes += part.length;
+    for (const { parameters } of rowids) this.#bytes += rowidBytesMax * parameters.length;
     this.#statements += parsed.statements.length;
     for (const single of parsed.statements)
       if (!isRead(single)) this.#written = writtenAfter(this.#written, single.parsed?.verb ?? '');
@@ -264,6 +273,3 @@ export class InteractiveTransaction {
     };
   }
 }
-
-const commandAsRun = ({ command, rowids = [], firstRowids }: ParsedStep): Uint8Array =>
-  withRowids(command, rowids, firstRowids);

@@ -337,13 +337,14 @@ export class LeaderTransactions {
       return;
     }
     transaction.beginStep(step);
-    const { isBulk } = step;
+    // Each replay sends the step again, and a message without `undefined` is encoded faster.
+    const { isBulk = false } = step;
     // In the queue, a view would keep the whole chunk in memory that it came in.
     const command = transaction.holdsWriter ? step.command : Buffer.from(step.command);
     // A replay compares results, and times would differ in each.
     const render = transaction.holdsWriter ? step.render : step.render & ~renderBits.timings;
     // The node decodes a step to put in its rowids, which must not block it for long.
-    const rowids = length > bulkStepBytesMax ? undefined : step.rowids;
+    const rowids = length > bulkStepBytesMax ? [] : (step.rowids ?? []);
     const request: StepRequest = {
       kind: 'step',
       transaction: transaction.record,

@@ -116,12 +116,22 @@ const targetOf = (name: string, schemaDb: SchemaDb): Target | undefined => {
   const unused = rowidNames.filter((alias) => !columns.some((column) => column.name === alias));
   const aliases = key === undefined ? unused : [key.name, ...unused];
   const [column] = aliases;
-  if (column === undefined) return undefined;
+  if (column === undefined || checksAny(sql, aliases)) return undefined;
   return {
     table: { name, column, isAutoincrement: keywords.includes('AUTOINCREMENT') },
     insertable: columns.filter(({ isGenerated }) => !isGenerated).map((one) => one.name),
     aliases,
   };
+};
+
+/** A CHECK such as `id = 1` could refuse a reserved number, although it accepts SQLite's. */
+const checksAny = (sql: string, columns: readonly string[]): boolean => {
+  const tokens = tokensOf(sql);
+  return tokens.some((token, at) => {
+    const condition = keywordOf(sql, token) === 'CHECK' ? itemsAt(tokens, at + 1) : undefined;
+    const inner = condition === undefined ? [] : tokens.slice(at + 2, endOf(condition));
+    return inner.some((one) => columns.includes(nameOf(sql, one)));
+  });
 };
 
 /**
@@ -169,6 +179,9 @@ const rewrite = (
   const indexes = parameterIndexesOf(parsed);
   // Each use of a parameter gets a copy of its value, which could multiply the size of a command.
   if (new Set(indexes.values()).size < indexes.size) return undefined;
+  // In RETURNING, the name of a parameter is part of the name of a result column.
+  if (tokens.slice(tail).some(({ kind, start, end }) => kind === 'parameter' && end > start + 1))
+    return undefined;
   const sources: number[] = [];
   const rowids: number[] = [];
   const copy = ({ from, to }: Span): string =>

@@ -196,10 +196,12 @@ export class InteractiveTransaction {
   /** Undefined if no way to enforce foreign keys suits all steps so far. */
   #run(parsed: ParsedCommand, render: number, isBulk: boolean): SessionResult | undefined {
     let result = this.#currentSession().run(parsed, render, isBulk);
-    while (result.ending === 'keys-conflict') {
-      const keys = nextEnforcement[this.#currentSession().keys];
+    while (result.ending === 'keys-conflict' || this.#currentSession().mustRunAgain) {
+      const { keys: current, mustRunAgain } = this.#currentSession();
+      const keys = mustRunAgain ? current : nextEnforcement[current];
       if (keys === undefined) return undefined;
       const replayed = this.#startOver(keys);
+      this.#rowids.noteUndone();
       if (replayed === 'rolled-back') return undefined;
       if (replayed === 'finished') result = this.#currentSession().run(parsed, render, isBulk);
     }
@@ -241,8 +243,8 @@ export class InteractiveTransaction {
 
   /** Runs the earlier steps again. They have the same results as before, or end otherwise. */
   #startOver(keys: KeyEnforcement): SessionResult['ending'] {
-    this.#machine.rollback();
-    this.#rowids.noteUndone();
+    // The commit of a concurrent transaction may follow other entries, which stay.
+    this.#machine.discardFrom(Number.POSITIVE_INFINITY);
     const session = this.#openSession(keys);
     for (const { parsed } of this.#steps) {
       const { ending } = session.run(parsed, 0);

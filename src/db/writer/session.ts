@@ -158,6 +158,8 @@ class BulkLimit {
 export class Session {
   /** The outcome of each statement. */
   readonly chain = new OutcomeChain();
+  /** The leader has rolled back, and not SQL: another session can do the same work. */
+  mustRunAgain = false;
   readonly #runner: StatementRunner;
   readonly #transactions: TransactionControl;
   readonly #options: SessionOptions;
@@ -409,7 +411,8 @@ export class Session {
     const unprepared = !this.#isInteractive && this.#savepoints.hasUserLevels;
     this.#options.failures.set(number, unprepared ? { ...error, unprepared } : error);
     // Running it has reset changes(), reloaded a changed schema, and added to the digest of rows.
-    if (unprepared || this.#schemaTouched || this.#runner.rows.isOn) this.#transactions.rollback();
+    this.mustRunAgain = unprepared || this.#schemaTouched || this.#runner.rows.isOn;
+    if (this.mustRunAgain) this.#transactions.rollback();
   }
 
   /** Returns the error for which the transaction was rolled back, if it was. */

@@ -40,7 +40,7 @@ test("the request's own transaction, and its change of the schema, outlast such 
   assert.deepEqual(replicas.rows('SELECT * FROM other'), []);
 });
 
-test('an interactive transaction goes on after such a write, unless it has changed the schema', (t) => {
+test('an interactive transaction goes on after such a write, also if it has changed the schema', (t) => {
   const replicas = new Replicas(t, cascading);
   replicas.begin();
   replicas.step(['SAVEPOINT s', 'INSERT INTO log VALUES (7)']);
@@ -49,8 +49,14 @@ test('an interactive transaction goes on after such a write, unless it has chang
   replicas.finish();
   replicas.begin(2);
   replicas.step(['CREATE TABLE other(a)']);
-  assert.equal(replicas.step([remove]).rolledBack, true);
+  replicas.step(['INSERT INTO other VALUES (1)']);
+  const { text, rolledBack } = replicas.step([remove]);
+  assert.match(text, violation);
+  assert.equal(rolledBack, false);
+  replicas.step(['INSERT INTO other VALUES (2)']);
+  replicas.finish();
   assert.deepEqual(replicas.rows(everything), [['a', 'a,a', '7,0']]);
+  assert.deepEqual(replicas.rows('SELECT * FROM other'), [[1], [2]]);
 });
 
 const orders = `CREATE TABLE customer(id INTEGER PRIMARY KEY);

@@ -165,6 +165,7 @@ test('inserts get reserved rowids', async (t) => {
     'CREATE TABLE texts(id TEXT PRIMARY KEY DEFAULT (hex(randomblob(8))), a)',
     'CREATE TABLE auto(id INTEGER PRIMARY KEY AUTOINCREMENT, a)',
     'CREATE TABLE replacing(id INTEGER PRIMARY KEY ON CONFLICT REPLACE, a)',
+    'CREATE TABLE single(id INTEGER PRIMARY KEY CHECK (id = 1), a)',
     'CREATE TABLE watched(id INTEGER PRIMARY KEY, a)',
     "CREATE TRIGGER new_only BEFORE INSERT ON watched WHEN new.id <> -1 BEGIN SELECT RAISE(ABORT, 'no'); END",
   );
@@ -222,6 +223,11 @@ test('inserts get reserved rowids', async (t) => {
       'ok ok ok',
     );
     assert.equal(await a.run('COMMIT'), 'ok');
+  });
+
+  await t.test("a table that checks its key gets SQLite's number", async () => {
+    for (const ending of ['ROLLBACK', 'COMMIT'])
+      assert.equal(await a.run(begin, 'INSERT INTO single (a) VALUES (1)', ending), 'ok ok ok');
   });
 
   await t.test('an insert without a reservation comes before the next number', async () => {

@@ -9,7 +9,7 @@ type Mutations = Readonly<
 >;
 
 const sequencerMutations: Mutations = {
-  'proposing without checking the term': ['if (!this.#isLeaderIn(term)) {', 'if (false) {', 49],
+  'proposing without checking the term': ['if (!this.#isLeaderIn(term)) {', 'if (false) {', 122],
   'proposing without checking the index': ['this.#raft.lastIndex !== state.baseIndex', 'false'],
   'executing before the log is applied': ['writerIndex !== lastIndex', 'writerIndex === undefined'],
   'overtaking a COMMIT that is held back': ['isSent && ', ''],
@@ -21,12 +21,13 @@ const sequencerMutations: Mutations = {
   'following the COMMIT of a dead writer': [
     'this.#appliedIndex = undefined;\n    this.#committingIndex = undefined;',
     'this.#appliedIndex = undefined;',
+    16,
   ],
   'COMMIT before the quorum': ['index >= state.lastIndex', 'true'],
   'COMMIT after stepping down': [
     "state.kind === 'replicating' && !this.#isLeaderIn(state.term)",
     'false',
-    50,
+    80,
   ],
   'returning an SQL error without logging it': [
     "else if (result.kind === 'entry') finished.push(",
@@ -48,6 +49,7 @@ const sequencerMutations: Mutations = {
   'committing a concurrent transaction in a later term': [
     'term !== undefined && !this.#isLeaderIn(term)',
     'false',
+    27,
   ],
 };
 
@@ -68,20 +70,20 @@ const rankingMutations: Mutations = {
     const { clocks } = this.#options;
     const other = raft.followers.find(({ node }) => clocks.isWrong(node));
     if (clocks.isFarOff && other !== undefined) return other;`,
-    62,
+    72,
   ],
-  'a leader that gives way to an equal': ['>= ownRank', '> ownRank', 27],
-  'a node that forgets why it gave up': [', this.#rememberedRank)', ', ranks.fit)', 27],
+  'a leader that gives way to an equal': ['>= ownRank', '> ownRank', 38],
+  'a node that forgets why it gave up': [', this.#rememberedRank)', ', ranks.fit)', 70],
   'a leader that does not wait for the reports of the others': [
     '>= this.#ticksToConfirm;',
     '>= 0;',
-    13,
+    23,
   ],
   'a leader that never steps down': ['raft.stepDown();', '', 8],
 };
 
 const writerActivityMutations: Mutations = {
-  'a leader that does not notice its slow writer': ['ticks >= slowDisk.ticksMin', 'false', 109],
+  'a leader that does not notice its slow writer': ['ticks >= slowDisk.ticksMin', 'false', 215],
 };
 
 const mutationsIn = (module: string, table: Mutations, hasSlowFaults: boolean) =>

@@ -26,6 +26,8 @@ export interface AttemptOptions {
    * has named no deadline.
    */
   readonly remainingWaitMs: (() => number) | undefined;
+  /** The client has given up, and sends this attempt only to end the earlier ones at its BEGIN. */
+  readonly isWithdrawal: boolean;
   readonly hasBaton: boolean;
   /** The pipeline has the request `close`. */
   readonly closes: boolean;
@@ -95,6 +97,10 @@ export class Attempt {
 
   constructor(options: AttemptOptions) {
     this.#options = options;
+  }
+
+  get isWithdrawal(): boolean {
+    return this.#options.isWithdrawal;
   }
 
   /**

@@ -85,7 +85,8 @@ export const refuseAtClose = (
   statements: readonly (ClassifiedSql | undefined)[],
 ): Failure | undefined => {
   if (keysSetBy(statements.at(-1)) === false) return foreignKeysOffIneffective;
-  if (stream.isAutocommit && statements.findLast((sql) => !isSetting(sql))?.kind === 'begin')
+  const endsWithBegin = statements.findLast((sql) => !isSetting(sql))?.kind === 'begin';
+  if (stream.isAutocommit && endsWithBegin && client.attempt?.isWithdrawal !== true)
     return client.counted(loneBegin, 'statement_refused');
   if (!statements.some(isSetting)) return undefined;
   const pragma = unusedSettings(statements.map(roleOf)).find((one) =>

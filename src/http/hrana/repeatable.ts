@@ -116,6 +116,7 @@ export const serveRepeatable = async (
     isRepeat,
     number: number ? Math.min(number, numberMax) : undefined,
     remainingWaitMs: timeoutMs === undefined ? undefined : countdownOf(exchange, timeoutMs),
+    isWithdrawal: (number ?? 1) > 1 && (timeoutMs ?? Infinity) <= 1,
     hasBaton: baton !== undefined,
     closes: closesStream(pipeline.requests),
   });

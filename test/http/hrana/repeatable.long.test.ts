@@ -185,6 +185,23 @@ test("an attempt at a BEGIN does not end another user's with the same key", asyn
   assert.equal((await new Call([execute('COMMIT')], { baton }).first(atLeader)).codes, 'ok ok');
 });
 
+test('a BEGIN that ends with its stream withdraws an earlier attempt, and is otherwise refused', async (context) => {
+  const { atLeader } = await open(context);
+  const call = new Call([beginWith(insert)], { staysOpen: true });
+  const key = { 'idempotency-key': 'withdrawn' };
+  const { baton } = await call.first(atLeader, { ...key, 'stockade-attempt': '1' });
+  const send = (timeoutMs: string) =>
+    new Call([execute('BEGIN')]).first(atLeader, {
+      ...key,
+      'stockade-attempt': '2',
+      'stockade-timeout-ms': timeoutMs,
+    });
+  assert.equal((await send('5000')).codes, 'SQLITE_AUTH ok');
+  await send('1');
+  const { codes } = await new Call([execute('COMMIT')], { baton }).first(atLeader);
+  assert.equal(codes, 'TRANSACTION_CLOSED ok');
+});
+
 test('a transaction beyond a limit of its own gets a code that invites no retry', async (context) => {
   const { db } = await open(context);
   const large = execute('INSERT INTO t(v) VALUES (?)', {

@@ -101,7 +101,7 @@ export class HeldTransaction {
   }
 
   checkPauses(blockMsMax: number): Expiry | undefined {
-    if (this.#pauseMs > blockMsMax) return expiry(describeWait(blockMsMax));
+    if (this.#pauseMs > blockMsMax) return expiry(`${describeWait(blockMsMax)} ${inOnePause}`);
     const { msPerRunningMs, blockLimitsMax } = earnedPauses;
     const earnedMs = Math.min(msPerRunningMs * this.runningMs, blockLimitsMax * blockMsMax);
     const usualMs = blockMsMax + Math.floor(earnedMs);
@@ -112,6 +112,8 @@ export class HeldTransaction {
     return expiryAfterSteps(message, this.#steps);
   }
 }
+
+const inOnePause = 'in one pause; do slow work before or after the transaction';
 
 export const userLimitName = 'write_timeout_ms of the user';
 

@@ -91,13 +91,25 @@ const runInSqlite = (db: Database.Database, one: Step): string => {
   }
 };
 
-const batchInSqlite = (db: Database.Database, steps: readonly Step[]): readonly string[] => {
-  const results: string[] = [];
-  for (const one of steps) {
-    const isSkipped = one.needsSuccess && results.at(-1)?.startsWith('ok') === false;
-    results.push(isSkipped ? 'skipped' : runInSqlite(db, one));
-  }
-  return results;
+/** Stockade refuses last_insert_rowid() if a failed INSERT may have left it with a lost row. */
+const modelOf = (db: Database.Database) => {
+  let hasFailedInsert = false;
+  const run = (one: Step, actual: string | undefined): string => {
+    const mayBeRefused = hasFailedInsert && one.sql.includes('last_insert_rowid');
+    if (mayBeRefused && actual === 'SQLITE_AUTH') return actual;
+    const result = runInSqlite(db, one);
+    if (/^(?:INSERT|REPLACE)/.test(one.sql) && !result.startsWith('ok 0'))
+      hasFailedInsert = !result.startsWith('ok');
+    return result;
+  };
+  return (steps: readonly Step[], actual: readonly string[]): readonly string[] => {
+    const results: string[] = [];
+    for (const [at, one] of steps.entries()) {
+      const isSkipped = one.needsSuccess && results.at(-1)?.startsWith('ok') === false;
+      results.push(isSkipped ? 'skipped' : run(one, actual[at]));
+    }
+    return results;
+  };
 };
 
 const batchOf = (steps: readonly Step[]): object => ({
@@ -147,10 +159,11 @@ const compare = async (
   db.exec('PRAGMA synchronous = OFF; PRAGMA foreign_keys = ON; BEGIN');
   // Without an INSERT before it, last_insert_rowid() is refused.
   await send(execute('BEGIN'), execute('INSERT INTO log SELECT 1 WHERE 0'));
+  const batchInSqlite = modelOf(db);
   for (const steps of batches) {
     const actual = describeBatch(await send(batchOf(steps)));
     const withSql = (result: string, index: number) => `${steps[index]?.sql}: ${result}`;
-    assert.deepEqual(actual.map(withSql), batchInSqlite(db, steps).map(withSql));
+    assert.deepEqual(actual.map(withSql), batchInSqlite(steps, actual).map(withSql));
   }
   const commit = await send(execute('COMMIT'), { type: 'close' });
   assert.equal(commit?.error?.code, db.inTransaction ? undefined : 'TRANSACTION_CLOSED');

@@ -9,6 +9,7 @@ import { fileError } from '#base/io/save-output.ts';
 import { textOf } from '#base/text/decode.ts';
 import { interpretScript } from '#db/load/interpret-script.ts';
 import { readScript } from '#db/load/read-script.ts';
+import { findDownHeading } from './down-headings.ts';
 import { findMigrationFiles, type MigrationFile } from './layout.ts';
 
 export interface Migration extends MigrationFile {
@@ -50,6 +51,7 @@ const readMigration = (file: MigrationFile): Migration => {
 export const scriptOf = (migration: Migration): string => {
   try {
     const script = withoutDownSections(migration.text);
+    refuseDownHeading(script);
     const statements = readScript([Buffer.from(script)]);
     for (const _ of interpretScript(statements, { isDump: false, foreignKeys: undefined }));
     return script;
@@ -62,6 +64,20 @@ export const scriptOf = (migration: Migration): string => {
 export const inFile = ({ path }: MigrationFile, { code, message, details }: CodedError) =>
   new CodedError(code, `${path}: ${message}`, details);
 
+const lineAt = (text: string, offset: number): number => text.slice(0, offset).split('\n').length;
+
+const refuseDownHeading = (script: string): void => {
+  const offset = findDownHeading(script);
+  if (offset === undefined) return;
+  throw new CodedError(
+    'bad_request',
+    `line ${lineAt(script, offset)} looks like the heading of a down section, but is no known marker`,
+    {
+      hint: 'Nothing was changed. If the SQL below it must not run, replace the line with "-- migrate:down", and begin the SQL to run with "-- migrate:up". Otherwise reword or remove the comment.',
+    },
+  );
+};
+
 const quotesAndComments = /'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]?|\/\*.*?(?:\*\/|$)|--[^\n]*/gs;
 
 /** Those of goose, sql-migrate and dbmate, and a comment that has only the word. */
@@ -72,7 +88,7 @@ const unknownMarker = /^--[\s-]*(?:create above \/ drop below|\/\/\s*@undo|\+goo
 
 const withoutDownSections = (text: string): string => {
   const refuse = (offset: number, reason: string): CodedError =>
-    new CodedError('bad_request', `line ${text.slice(0, offset).split('\n').length} ${reason}`, {
+    new CodedError('bad_request', `line ${lineAt(text, offset)} ${reason}`, {
       hint: 'Nothing was changed. Begin the SQL to run with "-- migrate:up", and the rest with "-- migrate:down".',
     });
   const sections: { readonly start: number; readonly isUp: boolean }[] = [];

@@ -114,3 +114,46 @@ test('only up sections run, on their own lines', (t) => {
   ] as const)
     assert.throws(() => statementsOf(text), message);
 });
+
+test('a comment that looks like the heading of a down section is refused, and prose is not', (t) => {
+  const read = (text: string) => readMigrations(directoryWith(t, { '1.sql': text })).map(scriptOf);
+  const [add, drop] = ['ALTER TABLE u ADD COLUMN e TEXT;', 'ALTER TABLE u DROP COLUMN e;'];
+  for (const heading of [
+    '-- Down (undo the above)',
+    '-- ==== DOWN ====',
+    '-- migrate down',
+    '/* Down */',
+    '-- Rollback',
+    '-- ROLL BACK: remove e',
+    '-- Undo the new column',
+    '-- To revert, run this',
+    '-- DOWN removes e',
+    '-- MigrateDown',
+    '-- 002_add_e.down.sql',
+    '-- Add e (rollback)',
+  ])
+    for (const top of ['-- Up', '-- Adds e'])
+      assert.throws(() => read(`${top}\n${add}\n${heading}\n${drop}`), /1.sql: line 3 looks like/);
+  for (const [text, message] of [
+    [`${add};\n/*\n * Down\n */\n${drop}`, /line 3 looks like/],
+    [`${add} /* Down */ ${drop}`, /line 1 looks like/],
+    [`/* Down */\n${drop}\n/* Up */\n${add}`, /line 1 looks like/],
+  ] as const)
+    assert.throws(() => read(text), message);
+  for (const text of [
+    ...[
+      '-- prices go down by 5%',
+      '-- prices go\n-- down by 5%',
+      '-- Down payments are in cents',
+      '-- There is no way to undo this',
+      '-- DropTable',
+      '/*\n  Warnings:\n\n  - The `undo` column on the `u` table would be dropped.\n*/',
+      "SELECT '\n-- Rollback\n';",
+      'CREATE TRIGGER a AFTER INSERT ON u BEGIN SELECT 1;\n-- undo\nSELECT 2; END;',
+    ].map((middle) => `${add}\n${middle}\n${drop}`),
+    `-- Revert the column of last week\n${drop}`,
+    `${add}\n-- Rollback:\n-- ${drop}`,
+  ])
+    assert.deepEqual(read(text), [text]);
+  assert.deepEqual(read(`-- Up\n${add}\n-- Down\n-- Undo\n${drop}`), [`-- Up\n${add}\n\n\n`]);
+});

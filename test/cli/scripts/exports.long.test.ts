@@ -123,7 +123,10 @@ test('a refused DROP ends with its own advice, whichever command has sent it', a
     ...[parent, child].map((table) => `INSERT INTO ${table} VALUES (1)`),
   ]);
   // It begins like a dump, as the files of drizzle-kit do.
-  const text = `PRAGMA foreign_keys=OFF;\nPRAGMA foreign_keys=ON;\nDROP TABLE ${parent};\n`;
+  const drop = `PRAGMA foreign_keys=OFF;\nPRAGMA foreign_keys=ON;\nDROP TABLE ${parent};\n`;
+  // If the parent does not come back, the advice to empty it would only lead to this refusal.
+  assert.match((await target.restore(drop)) ?? '', /the load is refused: .*no such table/);
+  const text = `${drop}CREATE TABLE ${parent}(id INTEGER PRIMARY KEY, name);\n`;
   for (const send of [target.restore, target.restoreInSteps, target.shell]) {
     const error = (await send(text)) ?? '';
     assert.ok(error.includes(`first run DELETE FROM "${parent}"`), error);

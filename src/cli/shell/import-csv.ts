@@ -17,6 +17,19 @@ const progressIntervalMs = 1000;
 /** Bounds the memory for the start of a file that has little but empty rows. */
 const heldRecordsMax = 100_000;
 
+/** Reports only a count that has grown, because an import may wait long for another write. */
+export const progressReporter = (
+  job: { readonly rowCount: number },
+  report: (line: string) => void,
+): (() => void) => {
+  let reported = 0;
+  return () => {
+    if (job.rowCount === reported) return;
+    reported = job.rowCount;
+    report(`importing: ${countOf(reported, 'row')} so far`);
+  };
+};
+
 /** Runs `.import`. @throws CodedError whose hint says what was imported */
 export const importCsv = async (
   session: ShellSession,
@@ -24,10 +37,7 @@ export const importCsv = async (
 ): Promise<void> => {
   const options = importOptionsFrom(args);
   const job = new Import(session, options);
-  const progress = setInterval(
-    () => inform(`importing: ${job.rowCount} rows so far`),
-    progressIntervalMs,
-  );
+  const progress = setInterval(progressReporter(job, inform), progressIntervalMs);
   // In a script, Ctrl-C would end the process before it has said which rows were imported. At the
   // prompt there is no signal: readline gets the key, and terminal.ts interrupts the session.
   const onInterrupt = (): void => {

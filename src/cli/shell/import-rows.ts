@@ -34,6 +34,7 @@ export class RowReader {
   readonly #plan: ImportPlan;
   readonly #emptyRows: ImportOptions['emptyRows'];
   #isFirst: boolean;
+  #countBeforeDoubtful = 0;
 
   constructor(plan: ImportPlan, { emptyRows }: ImportOptions) {
     this.#plan = plan;
@@ -47,14 +48,19 @@ export class RowReader {
     const { fields, line, isEmpty } = record;
     const fits = fields.length === width && record.index > (headings?.index ?? -1);
     if (fits ? isEmpty && this.#emptyRows !== 'keep' : isEmpty || isBlank(record)) {
+      if (this.doubtful === undefined) this.#countBeforeDoubtful = this.emptyCount;
       if (fits && holdsEmptyRow && this.#emptyRows === undefined) this.doubtful ??= record;
       this.emptyCount += 1;
       return undefined;
     }
     if (this.doubtful !== undefined) {
+      const { line: emptyLine } = this.doubtful;
+      // The import stops at that row, so it has left out only those before it.
+      this.emptyCount = this.#countBeforeDoubtful;
+      this.doubtful = undefined;
       const remedy =
         'store such rows with --empty-rows keep, or leave them out with --empty-rows skip';
-      throw badLine(this.doubtful.line, `it is an empty row before others; ${remedy}`);
+      throw badLine(emptyLine, `it is an empty row before others; ${remedy}`);
     }
     if (!fits) {
       const counts = `it has ${countOf(fields.length, 'field')} instead of ${width}`;

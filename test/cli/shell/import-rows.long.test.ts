@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
+import { progressReporter } from '#cli/shell/import-csv.ts';
 import { quoteString } from '#db/sql/names.ts';
 import { fc } from '#test/support/seeded-fast-check.ts';
 import { setUp } from './import-fixture.ts';
@@ -38,6 +39,9 @@ test('an empty row before others needs a choice, and those at the end are no dat
   const { hasFailed, rows, messages } = await load(file, { table });
   assert.deepEqual([hasFailed, rows], [true, [ada]]);
   assert.match(messages, /line 3: .*--empty-rows keep.*--empty-rows skip/);
+  assert.doesNotMatch(messages, /left out/);
+  const afterBlank = await load('1,Ada,Bonn\n\n1,Ada,Bonn\n,,\n,,\n1,Ada,Bonn\n', { table });
+  assert.match(afterBlank.messages, /line 4: .*left out 1 empty row; to continue/s);
   await stores([ada, [null, null, null], ada], file, { table, options: '--empty-rows keep' });
   await stores([ada, ada], file, { table, options: '--empty-rows skip' });
   await stores([ada, ada], file, { table: '(id NOT NULL, name, city)' });
@@ -219,3 +223,24 @@ for (const style of ['sqlite3', 'stockade'] as const)
     });
     await fc.assert(property, { numRuns: 100 });
   });
+
+test('progress is reported only when there is some', () => {
+  const job = { rowCount: 0 };
+  const lines: string[] = [];
+  const tick = progressReporter(job, (line) => lines.push(line));
+  for (const count of [0, 0, 500, 500, 900]) {
+    job.rowCount = count;
+    tick();
+  }
+  assert.deepEqual(lines, ['importing: 500 rows so far', 'importing: 900 rows so far']);
+});
+
+test('a title, spaces and separators at the end are recognized only as the guide says', async (t) => {
+  const { load, stores } = await setUp(t);
+  const input = { table: '(a, b, c TEXT)' };
+  assert.equal((await load('Report,,\nFirst,Second,Third\n1,2,3', input)).rows.length, 3);
+  const { rows } = await load('a, b, c\n1, x, y\n2,p,q', input);
+  assert.deepEqual(rows[0], ['1', ' x', ' y']);
+  await stores([['1', 'x', 'y']], 'a,b,c,\n1,x,y,\n', input);
+  assert.match((await load('a,b,c\n1,x,y,\n', input)).messages, /line 2: it has 4 fields/);
+});

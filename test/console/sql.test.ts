@@ -9,6 +9,7 @@ import { readDeleteEffects } from '#console/sql/delete-effects.ts';
 import { conditionsOf, type Filter, keyFiltersOf, operators } from '#console/sql/filters.ts';
 import { readForeignKeys } from '#console/sql/foreign-keys.ts';
 import { fullScansOf, mayHidePosition } from '#console/sql/plan.ts';
+import { failSchemaSql, reachesFailClause } from '#console/sql/script.ts';
 import {
   deleteSql,
   guessTable,
@@ -399,4 +400,24 @@ test('a value that may have been the number of a column is told from others', ()
     ['GROUP BY substr(a, ?) HAVING b > ?', false],
   ] as const)
     assert.equal(mayHidePosition(`SELECT a FROM t ${clause}`), expected, clause);
+});
+
+test('only a FAIL that a statement can reach may keep its rows', () => {
+  const { all } = open(`
+    CREATE TABLE u(v UNIQUE);
+    CREATE TABLE Own(v UNIQUE ON CONFLICT FAIL REFERENCES other);
+    CREATE TABLE parent(id INTEGER PRIMARY KEY);
+    CREATE TABLE child(id REFERENCES "Parent" ON DELETE CASCADE);
+    CREATE TABLE log(v);
+    CREATE TABLE plain(id REFERENCES own(v));
+    CREATE TRIGGER note AFTER DELETE ON child BEGIN INSERT INTO [LOG] VALUES (1); END;
+    CREATE TRIGGER stop BEFORE INSERT ON log BEGIN SELECT RAISE(FAIL, 'no'); END;`);
+  for (const [sql, expected] of [
+    ['INSERT INTO u VALUES (1), (1)', false],
+    ['INSERT INTO plain VALUES (1)', false],
+    ['INSERT INTO main."OWN" VALUES (1), (1)', true],
+    ['INSERT INTO log VALUES (1)', true],
+    ['DELETE FROM parent', true],
+  ] as const)
+    assert.equal(reachesFailClause(sql, all(failSchemaSql)), expected, sql);
 });

@@ -1,5 +1,12 @@
 // Runs a script statement by statement, and keeps track of what became of each.
-import { hasFailClause, kindOf, PendingWrites, type StatementKind } from '#console/sql/script.ts';
+import {
+  failSchemaSql,
+  hasFailClause,
+  kindOf,
+  PendingWrites,
+  reachesFailClause,
+  type StatementKind,
+} from '#console/sql/script.ts';
 import { type Outcome, queryWith } from './hrana.ts';
 import { ApiError, mayReadSchema } from './session.ts';
 import { ClientStream, describeWriteFailure } from './stream.ts';
@@ -34,13 +41,13 @@ const schemaTimeoutMs = 3000;
 
 /**
  * Whether a write that has violated a constraint may have kept rows. SQLite's error is the same in
- * both cases, but it keeps them only for a `FAIL` in the statement, a table or a trigger.
+ * both cases, but it keeps them only for a `FAIL` in the statement, or in what that reaches.
  */
 const mayKeepRows = async (sql: string): Promise<boolean> => {
   if (hasFailClause(sql) || !mayReadSchema()) return true;
   const query = queryWith(AbortSignal.timeout(schemaTimeoutMs));
-  return await query("SELECT sql FROM sqlite_schema WHERE sql LIKE '%fail%'").then(
-    (rows) => rows.some(([definition]) => hasFailClause(String(definition))),
+  return await query(failSchemaSql).then(
+    (rows) => reachesFailClause(sql, rows),
     () => true,
   );
 };

@@ -52,6 +52,45 @@ export const hasFailClause = (sql: string): boolean =>
       ),
   );
 
+const namesIn = (sql: string): readonly string[] =>
+  tokensOf(sql).map((token) => nameOf(sql, token));
+
+const parentsIn = (sql: string): readonly string[] =>
+  tokensOf(sql).flatMap((token, at, tokens) =>
+    keywordOf(sql, token) === 'REFERENCES' ? nameOf(sql, tokens[at + 1]) : [],
+  );
+
+/** Selects the rows for {@link reachesFailClause}. */
+export const failSchemaSql =
+  "SELECT type, lower(tbl_name), sql FROM sqlite_schema WHERE type = 'trigger' OR sql LIKE '%fail%' OR sql LIKE '%references%'";
+
+/**
+ * Whether a write can reach a table or a trigger that has such a clause, also through triggers and
+ * foreign keys. Any name counts as a table that is written, so it errs towards yes.
+ */
+export const reachesFailClause = (
+  sql: string,
+  schema: readonly (readonly unknown[])[],
+): boolean => {
+  const objects = schema.map(([type, table, definition]) => ({
+    isTrigger: type === 'trigger',
+    table: String(table),
+    definition: String(definition),
+    parents: parentsIn(String(definition)),
+  }));
+  const reached = new Set(namesIn(sql));
+  // The loop also visits the names that it adds.
+  for (const name of reached) {
+    for (const { isTrigger, table, definition, parents } of objects) {
+      if (parents.includes(name)) reached.add(table);
+      if (table !== name) continue;
+      if (hasFailClause(definition)) return true;
+      if (isTrigger) for (const other of namesIn(definition)) reached.add(other);
+    }
+  }
+  return false;
+};
+
 const roleOf = (sql: string): Role => {
   const { access, pragma } = classify(sql, codeTokensOf(sql));
   if (pragma !== undefined && isSetting(pragma)) return pragma;

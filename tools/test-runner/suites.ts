@@ -67,6 +67,7 @@ const timeSensitiveTests = [
   'e2e/sql/cascading-drop',
   'e2e/sql/cascading-replace',
   'e2e/sql/extensions',
+  'e2e/sql/failed-statements',
   'e2e/sql/failed-transaction',
   'e2e/sql/long-writes',
   'e2e/sql/open-transactions',

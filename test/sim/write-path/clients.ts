@@ -223,7 +223,9 @@ export class WritePathClients implements Workload {
     const { id, user, statements } = plain.command;
     const own: Statement[] = [random.pick(['increment-unseen', 'read'] as const)];
     const isOwn = user !== attacker && random.chance(0.6);
-    const command = { id, user, idempotencyKey: id, statements: isOwn ? own : statements };
+    // No other request may repeat its key. The model lacks the digest by which a node refuses that.
+    const idempotencyKey = `${id} concurrent`;
+    const command = { id, user, idempotencyKey, statements: isOwn ? own : statements };
     const operation = { ...plain, command, isConcurrent: true } as const;
     const { sequencer } = operation.writer;
     const call = { ...callOf(command, this.#world), term: operation.term };

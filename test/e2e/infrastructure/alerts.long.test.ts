@@ -184,7 +184,8 @@ test('faults fire alerts that lead to their causes', requires('prometheus'), asy
   await t.test('a deployment whose statements all fail', async () => {
     const { summary, output } = await follow('StockadeStatementsFail', 'stockade-blog');
     assert.match(summary, /stockade-blog fail with SQLITE_ERROR/);
-    assert.match(output.split('\n')[1] ?? '', /admin +select "nickname" from "users" where/);
+    // In a statement that fails, a quoted word may be a value.
+    assert.match(output.split('\n')[1] ?? '', /admin +select \? from "users" where \? = \?$/);
   });
 
   await t.test('the ordinary application has fired none', async () => {

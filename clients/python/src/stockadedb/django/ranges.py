@@ -7,6 +7,7 @@ a bound, the rows that could be on either side of it still get the call.
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from typing import Literal
 
 from .dates import split_zone
 from .zones import offsets_near
@@ -47,13 +48,13 @@ class Truncation:
             if operator in ("=", "IN", "BETWEEN"):
                 spans = [(periods[0][0], periods[1][1])] if operator == "BETWEEN" else periods
                 conditions = (
-                    f"{self._from(start, bind)} AND {self._before(end, bind)}"
+                    f"{self._bound('>=', start, bind)} AND {self._bound('<', end, bind)}"
                     for start, end in spans
                 )
                 return f"({' OR '.join(conditions)})"
             [(start, end)] = periods
-            condition = self._before if operator[0] == "<" else self._from
-            return f"({condition(start if operator in ('<', '>=') else end, bind)})"
+            local = start if operator in ("<", ">=") else end
+            return f"({self._bound('<' if operator[0] == '<' else '>=', local, bind)})"
         except ValueError, OverflowError:
             return None
 
@@ -71,21 +72,15 @@ class Truncation:
             end = start + length
         return (start if start == moment else end), end
 
-    def _from(self, local: datetime, bind: Bind) -> str:
+    def _bound(self, operator: Literal["<", ">="], local: datetime, bind: Bind) -> str:
+        """Rows between the possible bound and the certain one still get the call."""
         early, late = self._stored(local)
-        sql = f"{self.column} >= {bind(early)}"
+        possible, certain = (early, late) if operator == ">=" else (late, early)
+        sql = f"{self.column} {operator} {bind(possible)}"
         if early == late:
             return sql
-        exact = f"{self.call} >= {bind(self._text(local))}"
-        return f"{sql} AND ({self.column} >= {bind(late)} OR {exact})"
-
-    def _before(self, local: datetime, bind: Bind) -> str:
-        early, late = self._stored(local)
-        sql = f"{self.column} < {bind(late)}"
-        if early == late:
-            return sql
-        exact = f"{self.call} < {bind(self._text(local))}"
-        return f"{sql} AND ({self.column} < {bind(early)} OR {exact})"
+        exact = f"{self.call} {operator} {bind(self._text(local))}"
+        return f"{sql} AND ({self.column} {operator} {bind(certain)} OR {exact})"
 
     def _stored(self, local: datetime) -> tuple[str, str]:
         """Stored values below the first are before the local time, and none from the second on."""

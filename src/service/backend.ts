@@ -172,7 +172,7 @@ export interface NodeView {
 export type LeaderView = Pick<MemberRecord, 'name' | 'apiUrl' | 'peerAddress'>;
 
 /** A write for the leader to execute and replicate. */
-export interface BackendProposal extends Omit<SubmittedWrite, 'attempt' | 'isBulk'> {
+export interface BackendProposal extends SubmittedWrite {
   /** The write only frees space, so it is accepted on a nearly full disk. */
   readonly frees: boolean;
 }

@@ -16,7 +16,7 @@ export class VirtualReach {
   readonly #engine: Engine;
   /** The tables and views whose changes may reach a virtual table, in lower case. */
   #names: ReadonlySet<string> | undefined;
-  readonly #verdicts = new WeakMap<ParsedStatement, boolean>();
+  readonly #reaches = new WeakMap<ParsedStatement, boolean>();
 
   constructor(engine: Engine) {
     this.#engine = engine;
@@ -27,10 +27,10 @@ export class VirtualReach {
     if (operatorExtensions().length > 0) return true;
     this.#names ??= reachingNames(this.#engine);
     const [names, { text, tokens }] = [this.#names, parsed];
-    const verdict =
-      this.#verdicts.get(parsed) ?? tokens.some((token) => names.has(nameOf(text, token)));
-    this.#verdicts.set(parsed, verdict);
-    return verdict;
+    const reaches =
+      this.#reaches.get(parsed) ?? tokens.some((token) => names.has(nameOf(text, token)));
+    this.#reaches.set(parsed, reaches);
+    return reaches;
   }
 }
 

@@ -364,7 +364,7 @@ export class Stream {
   async #beginAndRun({ sql }: BoundSql, first: BoundSql): Promise<readonly Output[]> {
     const concurrency = sql.kind === 'begin' ? sql.concurrency : undefined;
     const reply = await this.#send('transaction-open', [first], { concurrency });
-    if (reply.kind === 'refused') return [this.#abort(beginFailure(reply))];
+    if (reply.kind === 'refused') return [this.abort(beginFailure(reply))];
     this.#enterTransaction(reply, false);
     // The statement has not run if it was denied, for example.
     if (reply.first === undefined) return [emptyOutput];
@@ -587,7 +587,7 @@ export class Stream {
     if (failedAt < 0 || failedAt === outputs.length - 1) return outputs;
     // An earlier statement has run, but there was no memory for its result. The client would
     // conclude from that error that the later statements did not run, so the transaction must end.
-    const reason = this.#abort(transactionLost(refused('queue_full', tooLarge.message)));
+    const reason = this.abort(transactionLost(refused('queue_full', tooLarge.message)));
     return [...outputs.slice(0, failedAt), reason];
   }
 
@@ -620,12 +620,12 @@ export class Stream {
           foreignKeys: this.connection.foreignKeysOverride,
           concurrency,
         }));
-    if (reply.kind === 'refused') return this.#abort(beginFailure(reply));
+    if (reply.kind === 'refused') return this.abort(beginFailure(reply));
     this.#enterTransaction(reply, isReadOnly);
     const pragmas = this.connection.pragmaStatements();
     if (isReadOnly || pragmas.length === 0) return emptyOutput;
     const pragmaReply = await this.#send('transaction-run', pragmas);
-    return pragmaReply.kind === 'refused' ? this.#abort(transactionLost(pragmaReply)) : emptyOutput;
+    return pragmaReply.kind === 'refused' ? this.abort(transactionLost(pragmaReply)) : emptyOutput;
   }
 
   #enterTransaction({ id, idleMs, totalMs, blockMs }: Opened, isReadOnly: boolean): void {
@@ -646,7 +646,7 @@ export class Stream {
     }
     if (reply.kind === 'refused') {
       await this.checkBaton();
-      const failure = this.#abort(transactionLost(reply));
+      const failure = this.abort(transactionLost(reply));
       return isForeignKeyFailure(reply.message) ? foreignKeyViolation : failure;
     }
     this.#endTransaction();
@@ -701,16 +701,11 @@ export class Stream {
    */
   #handleStepRefusal(refusal: WriteRefusal): Failure {
     const ranNothing = isUnauthorizedSql(refusal.code);
-    return ranNothing ? failureOf(refusal) : this.#abort(transactionLost(refusal));
-  }
-
-  /** Ends the open transaction for a refusal that its later statements must not outlive. */
-  abort(reason: Failure): Failure {
-    return this.#abort(reason);
+    return ranNothing ? failureOf(refusal) : this.abort(transactionLost(refusal));
   }
 
   /** Gives up the transaction. Returns `reason`, with which later statements fail too. */
-  #abort(reason: Failure): Failure {
+  abort(reason: Failure): Failure {
     this.#releaseWriter();
     const transaction = this.#transaction;
     this.#state = transaction ? { kind: 'lost', transaction, reason } : { kind: 'failed', reason };
@@ -725,7 +720,7 @@ export class Stream {
   /** Closes the stream, because later statements may depend on whether the write has committed. */
   #outcomeUnknown({ message }: WriteRefusal): Failure {
     this.#isClosed = true;
-    const failure = this.#abort(new Failure('OUTCOME_UNKNOWN', describeUnknownOutcome(message)));
+    const failure = this.abort(new Failure('OUTCOME_UNKNOWN', describeUnknownOutcome(message)));
     // If the claim stayed, a later `checkBaton` could fail and tell the client that nothing of this
     // request ran. Dropping it is safe, because a closed stream runs nothing more.
     this.#claim = undefined;

@@ -119,8 +119,9 @@ const faults: Readonly<Record<string, (socket: RelayedSocket) => unknown>> = {
   'half-closed': ({ client, raw }) => [client.pause(), raw.end()],
 };
 
-// A stall takes seconds to notice, so these run together.
-describe('with 200 calls in flight, each write is applied once', { concurrency: true }, () => {
+// Each repeats its calls over 200 new connections. Together, these tests would keep this process in
+// handshakes for longer than a call is repeated.
+describe('with 200 calls in flight, each write is applied once', () => {
   for (const [fault, inject] of Object.entries(faults)) {
     for (const [name, connect] of Object.entries(functions)) {
       test(`${name}, on a socket that is ${fault}`, async () => {

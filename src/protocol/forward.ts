@@ -151,7 +151,7 @@ export interface ForwardRequest extends Sql, SqlOverrides {
   readonly mark?: string | undefined;
   /** Only for the kind `transaction-run`. See bulk-step.ts. */
   readonly isBulk?: boolean | undefined;
-  /** See `SqlRequest`. A leader that runs 1.7 ignores it. */
+  /** See `SqlRequest`. */
   readonly guardsReplace?: boolean | undefined;
   /** See `WriteRequest`. */
   readonly startWithinMs?: number | undefined;

@@ -94,7 +94,7 @@ export interface HeartbeatReply extends Envelope {
   readonly report?: NodeReport;
   /** That of the heartbeat. */
   readonly sentMs?: number;
-  /** The sender's election timeout. A node of 1.7 reports none. Used only by drivers. */
+  /** The sender's election timeout. Used only by drivers. */
   readonly electionMs?: number;
 }
 

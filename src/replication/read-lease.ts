@@ -35,12 +35,9 @@ interface Support {
   /** When the newest heartbeat that a quorum has answered was sent. Infinity for a single voter. */
   readonly sinceMs: number;
   readonly lengthMs: number;
-  readonly hasOlderVoter: boolean;
 }
 
 const never = Number.NEGATIVE_INFINITY;
-/** A node of 1.7 promises nothing. */
-const olderAnswer: Answer = { sentMs: never, electionMs: 0 };
 
 export class ReadLease {
   readonly #options: ReadLeaseOptions;
@@ -73,28 +70,24 @@ export class ReadLease {
     for (const message of messages) {
       if (message.kind !== 'heartbeat-reply' || message.term !== this.#term) continue;
       const { from, sentMs, electionMs } = message;
-      if (electionMs === undefined) this.#answers.set(from, olderAnswer);
-      else if (sentMs !== undefined && sentMs > (this.#answers.get(from)?.sentMs ?? never))
+      if (sentMs === undefined || electionMs === undefined) continue;
+      if (sentMs > (this.#answers.get(from)?.sentMs ?? never))
         this.#answers.set(from, { sentMs, electionMs });
       hasAnswer = true;
     }
     if (!hasAnswer) return false;
     this.#support = undefined;
-    const { sinceMs, lengthMs, hasOlderVoter } = this.#currentSupport();
-    if (hasOlderVoter || this.#endedTerm === this.#term) return false;
+    const { sinceMs, lengthMs } = this.#currentSupport();
+    if (this.#endedTerm === this.#term) return false;
     const isRunningOut = this.#grantedUntilMs - this.#options.nowMs() < lengthMs / 2;
     return isRunningOut && sinceMs + lengthMs > this.#grantedUntilMs;
   }
 
-  /**
-   * For how long after `atMs` the API servers may read alone; 0 if not at all. Undefined on a
-   * leader that has a voter of 1.7, and so cannot know.
-   */
-  grant(atMs: number): number | undefined {
+  /** For how long after `atMs` the API servers may read alone; 0 if not at all. */
+  grant(atMs: number): number {
     if (!this.#leads()) return 0;
-    const { sinceMs, lengthMs, hasOlderVoter } = this.#currentSupport();
-    if (hasOlderVoter) return undefined;
     if (this.#endedTerm === this.#term) return 0;
+    const { sinceMs, lengthMs } = this.#currentSupport();
     const untilMs = Math.min(sinceMs, atMs) + lengthMs;
     this.#grantedUntilMs = Math.max(untilMs, this.#grantedUntilMs);
     return Math.max(0, untilMs - atMs);
@@ -123,15 +116,11 @@ export class ReadLease {
     const { membership } = raft;
     if (this.#support?.membership === membership) return this.#support;
     let smallestMs = electionMs;
-    let hasOlderVoter = false;
-    for (const [node, answer] of this.#answers) {
-      if (!isVoter(membership, node)) continue;
-      hasOlderVoter ||= answer === olderAnswer;
-      smallestMs = Math.min(smallestMs, answer.electionMs);
-    }
+    for (const [node, answer] of this.#answers)
+      if (isVoter(membership, node)) smallestMs = Math.min(smallestMs, answer.electionMs);
     // A leader that removes itself may leave a single voter, which campaigns as soon as it starts.
     const sinceMs = isVoter(membership, self) ? quorumValue(membership, this.#sentMsOf) : never;
-    this.#support = { membership, sinceMs, lengthMs: smallestMs / 2, hasOlderVoter };
+    this.#support = { membership, sinceMs, lengthMs: smallestMs / 2 };
     return this.#support;
   }
 

@@ -40,8 +40,6 @@ export interface NodeStateOptions {
   readonly members: Members;
   readonly contact: LeaderContact;
   readonly lease: ReadLease;
-  /** `raft.electionMs`. */
-  readonly electionMs: number;
   readonly checker: ConsistencyChecker;
   readonly disk: DiskMonitor;
   readonly writer: WriterActivity;
@@ -180,8 +178,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
   }
 
   view(): ViewPush {
-    const { self, raft, feed, supervisor, members, contact, checker } = this.#options;
-    const { lease, electionMs } = this.#options;
+    const { self, raft, feed, supervisor, members, contact, checker, lease } = this.#options;
     const { role, term, leader } = raft.softState;
     const record = leader === undefined ? undefined : members.record(leader);
     const { foreignKeys, areKeysUnasked } = this.#options.settings();
@@ -189,8 +186,7 @@ export class NodeState extends EventEmitter<{ view: [view: ViewPush] }> {
     return {
       ...ages,
       inheritedIndex: checker.isStalledForGood ? 0 : ages.inheritedIndex,
-      // While a voter runs 1.7, a leader reads alone unless it has stalled for an election timeout.
-      leaseMs: lease.grant(ages.atMs) ?? Math.max(0, electionMs - ages.leaderContactMs),
+      leaseMs: lease.grant(ages.atMs),
       role: role === 'pre-candidate' ? 'candidate' : role,
       voter: votingNames(raft.membership).has(self),
       term,

@@ -376,7 +376,6 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     members,
     contact,
     lease,
-    electionMs,
     checker,
     disk,
     writer,

@@ -69,13 +69,10 @@ test('a transfer ends it for the term, and waits for what was granted', () => {
   assert.equal(grant(), 0);
 });
 
-test('it is unknown while a voter runs 1.7, but a read replica may', () => {
-  const { answer, grant } = createLeader(['a', 'b', 'c'], ['d']);
-  answer('b', { sentMs: 1000, electionMs: 600 });
-  answer('d', {});
-  assert.equal(grant(), 300);
-  answer('c', {});
-  assert.equal(grant(), undefined);
+test('a reply that echoes no heartbeat does not support it', () => {
+  const { answer, grant } = createLeader(['a', 'b', 'c']);
+  assert.equal(answer('b', { electionMs: 600 }), false);
+  assert.equal(grant(), 0);
   answer('c', { sentMs: 1000, electionMs: 600 });
   assert.equal(grant(), 300);
 });

@@ -332,9 +332,9 @@ for (const [role, peer] of Object.entries(peers)) {
     assert.equal(engines.others.has(peer.name), isExpected(peer, 'engine'));
   });
 
-  test(`${role} greets as 1.6 does, and is refused`, async (t) => {
+  test(`${role} greets as 1.7 does, and is refused`, async (t) => {
     const { exchange, dial, gate, alarms, node } = await openTarget(t);
-    const older = abilities.slice(0, abilities.indexOf('erases-results'));
+    const older = abilities.slice(0, abilities.indexOf('read-leases'));
     assert.equal(await exchange(peer, { abilities: older }), false);
     // A removed node must learn that, whatever it runs.
     const code = peer === removed ? 'removed_from_cluster' : 'peer_outdated';

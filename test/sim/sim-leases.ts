@@ -75,7 +75,7 @@ export class SimLeases {
   publish(incarnation: Incarnation): number {
     const { queue, counts } = this.#worldOf();
     const { lease, views } = this.#holderOf(incarnation);
-    const leaseMs = lease.grant(queue.now) ?? 0;
+    const leaseMs = lease.grant(queue.now);
     if (leaseMs > 0) counts.leasesGranted += 1;
     const pauseMs = this.#random.chance(apiPauseChance) ? this.#random.below(apiPauseMsMax) : 0;
     const arrivesAtMs = Math.max(queue.now + pauseMs, views.at(-1)?.arrivesAtMs ?? 0);

@@ -1,7 +1,7 @@
 // Compares the hosts in the voters' HTTPS certificates, because clients must accept any leader.
 import { isIP } from 'node:net';
 import { loopbackHosts } from '#certs-tool/pki/host.ts';
-import { altNamesOf, escapeUntrusted, parseCertificate } from '#certs-tool/pki/parse.ts';
+import { altNamesOf, escapeUntrusted } from '#certs-tool/pki/parse.ts';
 import { hostsOf, normalizeHost } from '#cli/admission/certified-hosts.ts';
 import { type CertifiedVoter, isOwnHost } from '#cli/admission/shared-hosts.ts';
 import type { Report, Survey } from '#cluster/renewal/renewal-messages.ts';
@@ -10,12 +10,8 @@ import { type CheckLine, checkLine } from './check-line.ts';
 
 const what = 'hosts of the voters';
 
-/** A node of 1.7 reports only a certificate of the built-in CA. */
-const reportedHosts = ({ httpsNames, certificates: { https } }: Report) => {
-  const names = httpsNames ?? (https === '' ? undefined : parseCertificate(https).subjectAltName);
-  if (names === undefined) return undefined;
-  return altNamesOf({ subjectAltName: names }).hosts.map((host) => host.toLowerCase());
-};
+const reportedHosts = ({ httpsNames }: Report): readonly string[] =>
+  altNamesOf({ subjectAltName: httpsNames }).hosts.map((host) => host.toLowerCase());
 
 const covers = ({ hosts }: CertifiedVoter, host: string): boolean =>
   hosts.includes(host) || (isIP(host) === 0 && hosts.includes(host.replace(/^[^.]+/, '*')));
@@ -48,8 +44,7 @@ export const checkHosts = (
   const lines: CheckLine[] = [];
   for (const member of members.filter(({ role }) => role !== 'read-replica')) {
     const report = reports.get(member.name);
-    const hosts = report && reportedHosts(report);
-    if (hosts !== undefined) voters.push({ ...member, hosts });
+    if (report !== undefined) voters.push({ ...member, hosts: reportedHosts(report) });
     else lines.push(checkLine(what, 'unchecked', `${member.name} did not report`));
   }
   const clusterHosts = clusterHostsOf(voters);

@@ -17,7 +17,7 @@ export const purgeResultSchema = Type.Object({
   index: count(),
   /** For the operator: where deleted data may stay by design, and until when. */
   remaining: Type.Array(Type.String(), { maxItems: 16 }),
-  /** `remaining` names orphans or stale indexes, which the operator must clean. 1.7 omits it. */
+  /** After `rewrite`: `remaining` names orphans or stale indexes, which the operator must clean. */
   hasStaleData: Type.Optional(Type.Boolean()),
 });
 

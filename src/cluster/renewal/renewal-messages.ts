@@ -25,8 +25,8 @@ export const reportSchema = Type.Object({
   wallMs: count(),
   /** Empty for a certificate of another PKI. */
   certificates: pair,
-  /** Since 2.0: the subject alternative names of its HTTPS certificate, whoever has issued it. */
-  httpsNames: Type.Optional(Type.String({ maxLength: httpsNamesLengthMax })),
+  /** The subject alternative names of its HTTPS certificate, whoever has issued it. */
+  httpsNames: Type.String({ maxLength: httpsNamesLengthMax }),
   /** The public halves of the keys that the node has made for its next certificates. */
   nextKeys: pair,
   /** The built-in CAs in each of its CA files. */

@@ -30,7 +30,7 @@ export const initialCounters: StreamCounters = { rowid: '0', changes: '0', total
 
 /**
  * A counter of `'0'` has no value yet. This one is 0 after a write, as in `UPDATE ... WHERE 0`. It
- * needs no field of its own, so nodes of 1.7 can read every baton.
+ * needs no field of its own, so the format of a baton is unchanged.
  */
 const knownZero = '00';
 

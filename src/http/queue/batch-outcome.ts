@@ -5,7 +5,7 @@ import { parseJsonSliced } from '#base/json/sliced-json.ts';
 import type { Sliced } from '#base/sliced.ts';
 import { errorResponseFrom } from '#http/error-response.ts';
 import { queueRetryMsMax, queueUnknownOutcomeMsMax } from '#http/limits.ts';
-import { repeatedRollbackError, resultTooLargePrefix } from '#protocol/outcome.ts';
+import { repeatedRollbackError } from '#protocol/outcome.ts';
 import type { DataResult } from '#service/data-request.ts';
 import type { QueueFault } from './queued-write.ts';
 
@@ -68,8 +68,7 @@ export function* batchOutcomeFrom(
   transaction: boolean,
 ): Sliced<BatchOutcome> {
   const faults = yield* parseStatementErrors(json);
-  // A leader of 1.7 keeps a write whose rows are too large.
-  const firstError = [...faults.values()].find((fault) => !fault.startsWith(resultTooLargePrefix));
+  const [firstError] = faults.values();
   if (error !== '') {
     // A batch without a log entry had no effect. Outside a transaction it may be partly applied.
     if (raftIndex === 0) return failedOutcome('statement_failed', error, 'no');

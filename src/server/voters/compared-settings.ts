@@ -47,10 +47,9 @@ export const comparedConfig = (
         return { key, value: digest, text: digest };
       }
       if (key === 'compat.doubleQuotedStrings') {
-        // Not set is not the same as false. The key is one that 1.7, whose default was true, does
-        // not report, so that a rolling upgrade raises no alarm.
+        // Not set is not the same as false.
         const given = givenTexts[key] ?? 'not set';
-        return { key: `the setting ${key}`, value: given, text: given };
+        return { key, value: given, text: given };
       }
       const value = JSON.stringify(convert(text, { key, directory: '/' }) ?? null);
       return { key, value: bounded(value, cluster), text: bounded(text, cluster) };

@@ -68,8 +68,13 @@ export class SingleNode {
     return path;
   }
 
-  async execute(sql: string, path = '/db/execute'): Promise<string> {
-    const response = await this.#cluster.responseText(0, path, JSON.stringify([sql]));
+  /** Returns the text of the response, even if statements have failed. */
+  send(statements: readonly string[], path = '/db/execute'): Promise<string> {
+    return this.#cluster.responseText(0, path, JSON.stringify(statements));
+  }
+
+  async execute(sql: string, path?: string): Promise<string> {
+    const response = await this.send([sql], path);
     assert.doesNotMatch(response, /error/);
     return response;
   }

@@ -4,11 +4,11 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { programOfCommit, releaseWithoutSocket } from '#test/e2e/support/old-release.ts';
+import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
 import { killPid, startNode } from '#test/e2e/support/run-node.ts';
 import { endless, runningAt } from '#test/e2e/support/token-users.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
-import { Cluster, keysOff, waitUntilReady } from '#test/harness/cluster.ts';
+import { Cluster, waitUntilReady } from '#test/harness/cluster.ts';
 import { eventually } from '#test/harness/wait.ts';
 import { CallClient } from '#test/http/hrana/call-client.ts';
 import { beginWith, execute } from '#test/http/hrana/client.ts';
@@ -71,7 +71,7 @@ const cuts: readonly Cut[] = [
 ];
 
 const start = async (t: TestContext) => {
-  const cluster = await Cluster.startSteady(['--no-restart'], keysOff);
+  const cluster = await Cluster.startSteady(['--no-restart']);
   t.after(() => cluster.remove());
   await cluster.transferTo(0);
   await cluster.execute(0, ['CREATE TABLE t(id INTEGER PRIMARY KEY)']);
@@ -126,7 +126,7 @@ const start = async (t: TestContext) => {
       }
     }
   };
-  return { cluster, connect, socketTo, httpsTo, begin, hasRow, cutEverywhere };
+  return { cluster, socketTo, httpsTo, begin, hasRow, cutEverywhere };
 };
 
 const assertNoneExpired = async (cluster: Cluster, leader: number): Promise<void> => {
@@ -155,22 +155,18 @@ test('a COMMIT that is cut at any point has its true outcome at another node, by
 });
 
 test(
-  '1.7 refuses the socket, expires a handle, and tells the outcome as any node',
-  requiresCommit(releaseWithoutSocket),
+  'the previous release tells the outcome as any node, also while it leads',
+  requiresCommit(previousRelease),
   async (t) => {
-    const { cluster, connect, socketTo, httpsTo, begin, hasRow, cutEverywhere } = await start(t);
+    const { cluster, socketTo, httpsTo, cutEverywhere } = await start(t);
     const { pid, config } = cluster.file.nodes[2] ?? assert.fail();
     await killPid(pid, 'SIGINT');
-    startNode(t, config, 'ignore', programOfCommit(releaseWithoutSocket));
+    startNode(t, config, 'ignore', programOfCommit(previousRelease));
     await waitUntilReady(cluster, 2);
-    assert.match(await connect(2).opened, /^404 /);
     await cutEverywhere(0, [httpsTo(2)]);
 
     await cluster.transferTo(2);
     await cutEverywhere(0, [(await socketTo(1)).post, httpsTo(2)]);
-    const commit = await begin(await socketTo(0));
-    assert.equal((await commit.first(httpsTo(2))).codes, transactionClosed);
-    assert.equal(await hasRow(), false);
     await assertNoneExpired(cluster, 2);
     await assertReplicasMatch(cluster);
   },

@@ -86,10 +86,10 @@ const upgradeAndRebuild = async (t: TestContext, areOn: boolean): Promise<void> 
 
   const load = await RecordedLoad.start(old, 1);
   t.after(() => load.stop());
+  await load.waitForProgress('the nodes are old', 10);
+  await Promise.all(old.indexes.map((at) => old.node(at).stop()));
+  await Promise.all(old.indexes.map((at) => current.node(at).serve(...settings)));
   for (const at of old.indexes) {
-    await load.waitForProgress(`n${at + 1} is old`, 10);
-    await old.node(at).stop();
-    await current.node(at).serve(...settings);
     await waitUntilReady(current, at);
     await current.transferTo(at);
     await assertKeys(current, at, areOn);

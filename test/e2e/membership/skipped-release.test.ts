@@ -1,4 +1,4 @@
-// A cluster of 1.6, with which this build shares no cluster.
+// A cluster of 1.7, with which this build shares no cluster.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -18,10 +18,10 @@ import { eventually } from '#test/harness/wait.ts';
 
 const refusal = (names: string): RegExp =>
   new RegExp(
-    `peer_outdated: the release on ${names} is too old.* upgrade every member to 1.7 first`,
+    `peer_outdated: the release on ${names} is too old.* upgrade every member to 2.0 first`,
   );
 
-test('an upgrade that skips 1.7', requiresCommit(refusedRelease), async (t) => {
+test('an upgrade that skips 2.0', requiresCommit(refusedRelease), async (t) => {
   const old = programOfCommit(refusedRelease);
   const cluster = await Cluster.startFromNothing(3, ['--no-restart'], old);
   const [first, ...others] = cluster.file.nodes;
@@ -44,7 +44,7 @@ test('an upgrade that skips 1.7', requiresCommit(refusedRelease), async (t) => {
     await cluster.execute(1, ["INSERT INTO t VALUES ('during')"]);
   });
 
-  await t.test('leaves that node able to run 1.7', async () => {
+  await t.test('leaves that node able to run 2.0', async () => {
     await killAndWait(upgraded, 'SIGINT');
     upgraded = startNode(t, first.config, 'ignore', programOfCommit(oldestPeerRelease));
     assert.equal((await cluster.queryReplica(0, 'SELECT a FROM t')).join(), 'before,during');

@@ -1,15 +1,15 @@
 // 1.7 continues after a failure between a request's BEGIN and COMMIT, and later releases do not.
+// Its entries replay as they ran.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { SingleNode } from '#test/e2e/backup/single-node.ts';
+import { restoreRows, storeKinds } from '#test/e2e/backup/stores.ts';
 import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
-import { programOfCommit } from '#test/e2e/support/old-release.ts';
+import { programOfCommit, releaseThatContinues } from '#test/e2e/support/old-release.ts';
 import { assertReplicasMatch } from '#test/e2e/support/writes.ts';
-import { Cluster, keysOff, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
+import { Cluster, steadyElectionMs, waitUntilReady } from '#test/harness/cluster.ts';
 
 process.umask(0o077);
-
-/** The commit of 1.7.0. */
-const releaseThatContinues = 'c62c1b8255f9a1457974c240c6607966c1befc38';
 
 const failures = [
   'INSERT INTO t VALUES (NULL)',
@@ -18,44 +18,45 @@ const failures = [
   "SELECT json('{')",
 ];
 
+/** The statements of a request that inserts 1, 2 and 3, and fails in the transaction of the 2. */
+const around = (failure: string, table: string): readonly string[] => {
+  const insert = (a: number): string => `INSERT INTO t VALUES (${a})`;
+  const rest = ['SELECT 1', 'COMMIT', '-- a comment', `CREATE TABLE ${table}(a)`, insert(3)];
+  return [insert(1), 'BEGIN', insert(2), failure, ...rest];
+};
+
+test('a failed transaction ends its request on every replica', async (t) => {
+  const cluster = await Cluster.withoutNodes(2, `raft: { electionMs: ${steadyElectionMs} }\n`);
+  t.after(() => cluster.remove());
+  for (const at of [0, 1]) cluster.node(at).start();
+  await waitUntilReady(cluster, 0, 1);
+  await cluster.execute(0, ['CREATE TABLE t(a NOT NULL)']);
+  for (const [at, failure] of failures.entries()) {
+    await cluster.execute(0, ['DELETE FROM t']);
+    await cluster.request(at % 2, '/db/execute', {
+      headers: { 'Idempotency-Key': `key-${at}` },
+      body: JSON.stringify(around(failure, `u${at}`)),
+    });
+    for (const node of [0, 1])
+      assert.deepEqual(await cluster.queryReplica(node, 'SELECT a FROM t'), [[1]], failure);
+  }
+  await assertReplicasMatch(cluster);
+});
+
 test(
-  'beside 1.7, the leader decides whether a failed transaction continues, and the replicas agree',
+  'an archive of 1.7 whose transactions continued restores to the same rows',
   requiresCommit(releaseThatContinues),
   async (t) => {
-    const cluster = await Cluster.withoutNodes(
-      2,
-      `${keysOff}raft: { electionMs: ${steadyElectionMs} }\n`,
-    );
-    t.after(() => cluster.remove());
-    cluster.node(0).start();
-    cluster.node(1).startWith({ program: programOfCommit(releaseThatContinues) });
-    await waitUntilReady(cluster, 0, 1);
-    await cluster.execute(0, ['CREATE TABLE t(a NOT NULL)']);
-    for (const leader of [0, 1]) {
-      await cluster.transferTo(leader);
-      for (const [at, failure] of failures.entries()) {
-        await cluster.execute(leader, ['DELETE FROM t']);
-        const [before, within, after] = [1, 2, 3].map((a) => `INSERT INTO t VALUES (${a})`);
-        const rest = [
-          'SELECT 1',
-          'COMMIT',
-          '-- a comment',
-          `CREATE TABLE u${leader}${at}(a)`,
-          after,
-        ];
-        await cluster.request(1 - leader, '/db/execute', {
-          headers: { 'Idempotency-Key': `${leader}-${at}` },
-          body: JSON.stringify([before, 'BEGIN', within, failure, ...rest]),
-        });
-        const rows = await cluster.queryReplica(leader, 'SELECT a FROM t');
-        assert.deepEqual(await cluster.queryReplica(1 - leader, 'SELECT a FROM t'), rows, failure);
-        if (leader === 0) assert.deepEqual(rows, [[1]], failure);
-      }
-    }
-    await cluster.execute(1, ['DELETE FROM t']);
-    const body = JSON.stringify(['BEGIN', 'INSERT INTO t VALUES (2)', failures[0], 'COMMIT']);
-    await cluster.request(0, '/db/execute', { body });
-    assert.deepEqual(await cluster.queryReplica(0, 'SELECT a FROM t'), [[2]]);
-    await assertReplicasMatch(cluster);
+    const node = await SingleNode.prepare(t);
+    const storeFile = await storeKinds[0].create(t);
+    await node.start({ storeFile, program: programOfCommit(releaseThatContinues) });
+    await node.untilArchived();
+    await node.execute('CREATE TABLE t(a NOT NULL)');
+    for (const [at, failure] of failures.entries()) await node.send(around(failure, `u${at}`));
+    await node.untilArchived();
+    const text = await node.execute('SELECT a FROM t', '/db/query');
+    const rows = JSON.parse(text).results[0].values.flat();
+    assert.ok(rows.includes(2), 'a transaction has continued');
+    assert.deepEqual((await restoreRows(t, storeFile)).rows, rows);
   },
 );

@@ -9,11 +9,11 @@ export const previousRelease = 'd47e34369f2514c417c20c3190653228cde04608';
 /** The commit of 1.7.0, the last release whose new clusters had foreign keys off. */
 export const releaseWithKeysOff = 'c62c1b8255f9a1457974c240c6607966c1befc38';
 
-/** The commit of 1.7.0, the last release without `/v3/socket`. */
-export const releaseWithoutSocket = 'c62c1b8255f9a1457974c240c6607966c1befc38';
+/** The commit of 1.7.0, the last release that continued a request's transaction after a failure. */
+export const releaseThatContinues = 'c62c1b8255f9a1457974c240c6607966c1befc38';
 
-/** The commit of 1.7.0, the oldest release that is accepted as a peer. */
-export const oldestPeerRelease = 'c62c1b8255f9a1457974c240c6607966c1befc38';
+/** The commit of 2.0.0, the oldest release that is accepted as a peer. */
+export const oldestPeerRelease = 'd47e34369f2514c417c20c3190653228cde04608';
 
 /** The commit of 1.5.0, the last release in which a DROP TABLE could delete child rows. */
 export const releaseWithCascadingDrop = 'db35597674a6ed733cbeb8c9b4308b6d9c84325f';
@@ -21,8 +21,8 @@ export const releaseWithCascadingDrop = 'db35597674a6ed733cbeb8c9b4308b6d9c84325
 /** The commit of 1.5.0, the last release that sent a new cluster's backup through the log. */
 export const releaseWithoutFirstSnapshot = 'db35597674a6ed733cbeb8c9b4308b6d9c84325f';
 
-/** The commit of 1.6.0, the last release that is refused as a peer. */
-export const refusedRelease = '5d3ff61bad488deb170cd85aa2d117a48d37065c';
+/** The commit of 1.7.0, the last release that is refused as a peer. */
+export const refusedRelease = 'c62c1b8255f9a1457974c240c6607966c1befc38';
 
 /** The commit of 1.6.0, the last release in which a change of the schema ran ON UPDATE actions. */
 export const releaseWithUpdateActions = '5d3ff61bad488deb170cd85aa2d117a48d37065c';

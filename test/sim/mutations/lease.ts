@@ -17,8 +17,8 @@ export const leaseMutations: readonly Mutation[] = [
   {
     name: "lease: it lasts half of the leader's own election timeout",
     file: 'replication/read-lease.ts',
-    find: 'lengthMs: smallestMs / 2,',
-    replace: 'lengthMs: electionMs / 2,',
+    find: 'lengthMs: smallestMs / 2 }',
+    replace: 'lengthMs: electionMs / 2 }',
   },
   {
     name: 'lease: it goes on after a TimeoutNow',

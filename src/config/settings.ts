@@ -313,7 +313,7 @@ export const sections = {
   db: {
     foreignKeys: flag(
       true,
-      'Enforce foreign keys. Chosen when a cluster is created; a node without this setting follows its cluster. Writing `true` also turns off the guard on REPLACE.',
+      'Enforce foreign keys. Chosen when a cluster is created; a node without this setting follows its cluster. If it is not set, a new cluster enforces them, and refuses a REPLACE that could change child rows. With `true`, that REPLACE runs.',
     ),
     extensions: extensionList(
       'SQLite extensions to load, each with path, sha256, functions, modules and deterministic. They are trusted code.',
@@ -366,7 +366,7 @@ export const sections = {
     transactionBlockMs: integer(
       5000,
       [10, 120_000],
-      'An interactive transaction is rolled back when its pauses have kept other writes waiting this long. A planned change of leader waits this long for it.',
+      'An interactive transaction is rolled back when one pause has kept other writes waiting this long. All its pauses together may take one to five times as long, depending on its work. A planned change of leader waits this long for it.',
     ),
     slowStatementMs: integer(
       1000,

@@ -43,9 +43,15 @@ const unitsOf = (name: string): Units => {
 const valuesOf = ({ title, minimum, maximum, enum: choices = [] }: Keywords): string =>
   title ?? (minimum === undefined ? choices.join(', ') : `${minimum}–${maximum}`);
 
+const defaultOf = (key: string, value: unknown): string => {
+  // No value is equal to leaving it out: writing `true` also lets REPLACE change child rows.
+  if (key === 'db.foreignKeys') return 'not set';
+  return value === undefined ? 'required' : code(String(value));
+};
+
 const settingRow = ([key, { schema }]: [string, Setting<unknown>]): Row => [
   code(key),
-  schema.default === undefined ? 'required' : code(String(schema.default)),
+  defaultOf(key, schema.default),
   schema.description ?? '',
   valuesOf(schema),
   belongsToCluster(key) ? 'cluster' : 'node',

@@ -43,17 +43,17 @@ const unitsOf = (name: string): Units => {
 const valuesOf = ({ title, minimum, maximum, enum: choices = [] }: Keywords): string =>
   title ?? (minimum === undefined ? choices.join(', ') : `${minimum}–${maximum}`);
 
-const defaultOf = (key: string, value: unknown): string => {
+const defaultOf = (key: string, { schema }: Setting<unknown>): string => {
   // No value is equal to leaving it out: writing `true` also lets REPLACE change child rows.
   if (key === 'db.foreignKeys') return 'not set';
-  return value === undefined ? 'required' : code(String(value));
+  return schema.default === undefined ? 'required' : code(String(schema.default));
 };
 
-const settingRow = ([key, { schema }]: [string, Setting<unknown>]): Row => [
+const settingRow = ([key, setting]: [string, Setting<unknown>]): Row => [
   code(key),
-  defaultOf(key, schema.default),
-  schema.description ?? '',
-  valuesOf(schema),
+  defaultOf(key, setting),
+  setting.schema.description ?? '',
+  valuesOf(setting.schema),
   belongsToCluster(key) ? 'cluster' : 'node',
 ];
 

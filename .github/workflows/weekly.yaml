@@ -1,5 +1,5 @@
 # The long checks of tools/release/checks.ts, each on a machine of its own. `runtime` is
-# `npm run check:runtime`, and `audit` is `npm audit`.
+# `npm run check:runtime`, `sqlite` is `npm run check:sqlite`, and `audit` is `npm audit`.
 name: Weekly
 on:
   schedule:
@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        check: [runtime, audit, ci, sim, fuzz, life, full-size, mutants, soak]
+        check: [runtime, sqlite, audit, ci, sim, fuzz, life, full-size, mutants, soak]
     runs-on: ubuntu-24.04
     # The tests need Debian's packages, and root for their namespaces and small file systems.
     container:

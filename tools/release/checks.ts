@@ -19,6 +19,7 @@ const simulations = ['', '--sequencer', '--upgrade', '--slow', '--cluster'].map(
 
 export const checks: readonly Check[] = [
   { name: 'runtime', command: 'npm run check:runtime' },
+  { name: 'sqlite', command: 'npm run check:sqlite' },
   { name: 'audit', command: 'npm audit --omit=dev' },
   // This one installs the programs that the later checks need, except wrk and QEMU.
   { name: 'ci', command: '.ci/run --all' },

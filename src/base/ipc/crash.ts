@@ -19,6 +19,6 @@ export const crashOf = async (child: Pick<Child, 'exited'>): Promise<CodedError 
   if (signal === undefined) return undefined;
   return new CodedError(
     'statement_too_expensive',
-    `the statement crashed its process (${signal}), probably in an extension such as sqlite-vec, and had no effect; change the statement or its parameters`,
+    `the statement crashed its process (${signal}), in SQLite or an extension, and had no effect; change the statement or its parameters`,
   );
 };

@@ -30,6 +30,7 @@ import { refuseIndexSettings } from './index-commands.ts';
 import type { SchemaChange } from './request-state.ts';
 import { SchemaDb } from './schema-database.ts';
 import { analyzeStatement } from './table-access.ts';
+import { watchRename } from './wrong-results.ts';
 
 /** The source of statements: a client request, a loaded file, or a snapshot from the cluster. */
 export type Origin = 'request' | 'file' | 'snapshot';
@@ -225,6 +226,7 @@ export const applySchemaChange = (
   const mustCompare =
     origin === 'request' && (tableQuery !== undefined || mayChangeOtherObjects.test(parsed.text));
   const before = mustCompare ? new Set(schemaDb.objects().map(({ sql }) => sql)) : undefined;
+  const refuseRenamed = watchRename(schemaDb, parsed);
   const error = schemaDb.apply(change);
   if (error !== undefined) return errorResult(error);
   if (origin === 'snapshot') return undefined;
@@ -233,6 +235,7 @@ export const applySchemaChange = (
     refuseBuiltinShadowing(parsed, (name) => schemaDb.has(name)) ??
     refuseBooleanColumnName(parsed) ??
     refuseRaise(parsed) ??
+    refuseRenamed?.() ??
     refuseSystemParent(namesAfter(parsed, 'REFERENCES').find(schemaDb.isSystemTable)) ??
     refuseShadowIndex(schemaDb, parsed) ??
     (parsed.verb === 'DROP' ? undefined : refuseCheckedContent(schemaDb)) ??

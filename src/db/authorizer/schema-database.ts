@@ -251,6 +251,13 @@ export class SchemaDb {
     return this.#rows.all().find((row) => row.root === root)?.table ?? '';
   }
 
+  /** The numbers of the columns in the records of an index or a WITHOUT ROWID table, in order. */
+  indexColumnsAt(root: number, database: 'main' | 'temp'): readonly string[] {
+    this.#rows.reveal();
+    const name = `(SELECT name FROM ${database}.sqlite_schema WHERE rootpage = ?)`;
+    return this.#queryColumn(`SELECT cid FROM temp.pragma_index_xinfo(${name}, ?)`, root, database);
+  }
+
   /** Parent tables of foreign keys that only SQLite or a virtual table writes to. */
   systemParentTables(): readonly string[] {
     this.#rows.reveal();

@@ -15,6 +15,7 @@ import { AccessedObjects } from './action-rules.ts';
 import { listedTreatmentOf, refuseChosenRank, refuseExtensionTables } from './extension-rules.ts';
 import { refuseComputedReplace, refuseStaleCursor, usesCursorIds } from './program-faults.ts';
 import type { Preparation, SchemaDb } from './schema-database.ts';
+import { refuseMisalignedCopy } from './wrong-results.ts';
 
 /** The result of preparing a statement on the schema-only database. */
 export interface StatementAnalysis {
@@ -209,7 +210,9 @@ const bytecodeOf = (schemaDb: SchemaDb, parsed: ParsedStatement): readonly Instr
 const refuseFaults = (schemaDb: SchemaDb, parsed: ParsedStatement, code: readonly Instruction[]) =>
   parsed.explained || parsed.access === 'read'
     ? undefined
-    : (refuseStaleCursor(code) ?? refuseComputedReplace(code, schemaDb.computedIndexes()));
+    : (refuseStaleCursor(code) ??
+      refuseComputedReplace(code, schemaDb.computedIndexes()) ??
+      refuseMisalignedCopy(schemaDb, code));
 
 /**
  * Whether a statement without triggers needs the checks of program-faults.ts. Foreign key actions

@@ -10,6 +10,7 @@ import type { Random } from '#base/io/random.ts';
 import { firstChunkBytes, laterChunkBytes, rowBytesMax } from '#base/limits.ts';
 import { Authorizer } from '#db/authorizer/authorizer.ts';
 import { forgetPatterns } from '#db/extensions/regexp.ts';
+import { findPageDamage, isTreeCorruption, pageCheckIntervalMs } from '#db/snapshot/find-damage.ts';
 import { isInternalName } from '#db/sql/statement-class.ts';
 import type { ParsedStatement } from '#db/sql/statement-text.ts';
 import { bindParameters } from '#db/sqlite/bind-parameters.ts';
@@ -164,6 +165,9 @@ const failsRequest = (code: string): boolean =>
   code !== spillError &&
   !/^SQLITE_(NOMEM|BUSY|LOCKED|READONLY|FULL|INTERRUPT)/.test(code);
 
+const falseCorruptionMessage =
+  'SQLite reports damage, but the pages of the database are intact; run REINDEX, or see "Known defects" in docs/reference/sql.md';
+
 const messageFrom = (thrown: unknown): string => {
   if (thrown instanceof ResultError) return thrown.message;
   const error = sqlErrorFrom(thrown);
@@ -201,6 +205,7 @@ export class Reader {
   readonly #nowMs = (): number => this.#options.clock.monotonicMs();
   #authorizer: Authorizer | undefined;
   #schemaIndex = -1;
+  #pagesCheckedMs = Number.NEGATIVE_INFINITY;
   /** Set while the schema is large. */
   #versionQuery: EngineStatement | undefined;
   #schemaVersion: unknown;
@@ -381,7 +386,9 @@ export class Reader {
       } catch (thrown) {
         const error = thrown instanceof ResultError ? thrown : sqlErrorFrom(thrown);
         addFailure(cost, error?.code);
-        const message = messageFrom(thrown);
+        const message = this.#isFalseCorruption(error?.code)
+          ? falseCorruptionMessage
+          : messageFrom(thrown);
         rest = rows.fail(
           render,
           rows.hasBegun ? truncateMessage(message, 1) : message,
@@ -391,6 +398,20 @@ export class Reader {
       output.add(rows.hasBegun ? rest : enforceByteLimit(rest, limits, render));
     }
     return output.cut();
+  }
+
+  /** A stale index or a defect of SQLite can cause this code too, and must not end the reader. */
+  #isFalseCorruption(code: string | undefined): boolean {
+    if (code !== 'SQLITE_CORRUPT') return false;
+    if (this.#nowMs() - this.#pagesCheckedMs < pageCheckIntervalMs) return true;
+    try {
+      if (isTreeCorruption(findPageDamage(this.#connection.engine))) return false;
+    } catch (thrown) {
+      if (sqlErrorFrom(thrown) === undefined) throw thrown;
+      return false;
+    }
+    this.#pagesCheckedMs = this.#nowMs();
+    return true;
   }
 
   /** Returns the element of `results` instead if there is nothing to run. */

@@ -11,6 +11,9 @@ import { ignoreStatementError } from '#db/sqlite/machine-errors.ts';
 import { columnsOf, type SchemaObject, tablesOf } from '#db/sqlite/schema-objects.ts';
 import { applySettings, readerSettings } from '#db/storage/connection-settings.ts';
 
+/** Checking the pages reads the whole file, so a user must not be able to repeat it at will. */
+export const pageCheckIntervalMs = 60_000;
+
 const pageFinding = /^(?:\*\*\* in database |wrong # of entries in index )/;
 
 /**

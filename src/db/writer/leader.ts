@@ -7,7 +7,7 @@ import { invariant, unreachable } from '#base/invariant.ts';
 import type { Clock } from '#base/io/clock.ts';
 import { batchOutcomesBytesMax } from '#base/limits.ts';
 import { forgetPatterns, patternsBuildingMs } from '#db/extensions/regexp.ts';
-import { hasIntactPages } from '#db/snapshot/find-damage.ts';
+import { hasIntactPages, pageCheckIntervalMs } from '#db/snapshot/find-damage.ts';
 import { sqlErrorFrom } from '#db/sqlite/connection.ts';
 import { MachineError, machineFault } from '#db/sqlite/machine-errors.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
@@ -63,9 +63,6 @@ const batchBytesMax = 4 * 1024 * 1024;
 
 /** The most work that the caches may save a request. A node without them has to do it. */
 const cachedWorkMsMax = 250;
-
-/** Checking the pages reads the whole file, so a user must not be able to repeat it at will. */
-const pageCheckIntervalMs = 60_000;
 
 /** No transaction is open. */
 interface Idle {

@@ -15,7 +15,10 @@ export const renderBits = {
   /** Include the rows of reads, for /db/request. */
   rows: 16,
   qualifyColumns: 32,
-  /** Declared types do not turn values into booleans or times. */
+  /**
+   * Declared types do not turn values into booleans or times. With `hrana`, values are plain JSON
+   * where that is exact. A node of 2.0 ignores that, so whoever asks for it reads both forms.
+   */
   rawValues: 64,
   /** Results of libSQL's protocol instead of rqlite's; see db/sqlite/hrana-results.ts. */
   hrana: 128,

@@ -87,7 +87,6 @@ const statementJobs: readonly Job[] = [
 const ownClients = ['connection', 'createClient'];
 const javascriptJobs: readonly Job[] = [
   ...statementJobs,
-  { name: 'A result of 100,000 rows', workload: 'result', clients: [...ownClients, 'postgres'] },
   ...[
     { name: '`db.batch()` of 10,000 inserts', workload: 'db.batch' },
     { name: '`tx.batch()` of 10,000 inserts', workload: 'tx.batch' },
@@ -115,12 +114,20 @@ const concurrentJobs: readonly Job[] = [
   { name: '8 clients that read and then write one row', workload: 'counter', loops: 8 },
 ];
 
+/** They read the table of rows.sql. */
+const rowJobs: readonly Job[] = [
+  { name: '100,000 short rows', workload: 'short rows' },
+  { name: 'A page of 100 short rows', workload: 'page' },
+  { name: '2,000 rows of 60 texts', workload: 'wide rows' },
+];
+
 const pythonJobs: readonly Job[] = [
   { name: 'A read by key', workload: 'read' },
   { name: 'A transaction of five statements', workload: 'transaction' },
   { name: '`executemany` of 10,000 inserts', workload: 'inserts' },
   { name: '`executemany` of 10,000 updates', workload: 'updates' },
-  { name: 'A result of 100,000 rows', workload: 'result' },
+  ...rowJobs,
+  { name: '`bulk_create` of 50,000 rows', workload: 'bulk_create' },
 ];
 
 const psycopg = 'psycopg[binary]==3.3.11';
@@ -132,6 +139,7 @@ export async function* compareClients(
 ): AsyncGenerator<Comparison> {
   for (const [language, allJobs, startSubjects] of [
     ['JavaScript', javascriptJobs, startJavascript],
+    ['Rows in JavaScript', rowJobs, startRows],
     ['Concurrent transactions', concurrentJobs, startConcurrent],
     ['Stock client over HTTPS', statementJobs, startStock('https')],
     ['Stock client over wss', statementJobs, startStock('wss')],
@@ -169,6 +177,13 @@ const startJavascript = async (deployments: readonly Deployment[], { postgres }:
     ...(await startPostgres(postgres)),
   ];
 };
+
+const startRows = async (deployments: readonly Deployment[], { postgres }: ClientOptions) => [
+  ...(await Promise.all(
+    deployments.map((one) => startSubject(one.build.name, [...rates, 'createClient'], one)),
+  )),
+  ...(await startPostgres(postgres)),
+];
 
 const startPostgres = async (url: string | undefined) =>
   url === undefined ? [] : [await startSubject('PostgreSQL', [...rates, 'postgres'], url)];

@@ -34,7 +34,7 @@ import { type ShellOptions, type ShellSubject, shellCosts } from './shell.ts';
 import { median, medianRatio } from './timing.ts';
 import { addUsers } from './users.ts';
 import { measureVectors } from './vectors.ts';
-import { columnsInTransaction, loads, schemaChanges, transactions } from './waits.ts';
+import { columnsInTransaction, loads, savepoints, schemaChanges, transactions } from './waits.ts';
 import { distinctTexts, documents, guardedWorkloads, variants, workloads } from './workloads.ts';
 import { alternate, runWrk, sendAtLeast, warmUp, warmUpRequests } from './wrk.ts';
 
@@ -265,6 +265,7 @@ const waits = async ({ only }: { readonly only: string }): Promise<void> => {
   const groups = {
     transactions: transactions(stockade),
     columns: columnsInTransaction(stockade),
+    savepoints: savepoints(stockade),
     schema: schemaChanges(stockade, [20, 200, 2000]),
     loads: loads(stockade, directory),
   };
@@ -478,7 +479,7 @@ program
 program
   .command('waits')
   .description('interactive transactions, schema changes and loads, on three nodes')
-  .option('--only <regex>', 'of transactions, columns, schema and loads, run those that match', '')
+  .option('--only <regex>', 'run those that match: transactions, columns, savepoints, schema, loads', '')
   .action(waits);
 program
   .command('soak')
@@ -505,9 +506,10 @@ program
   .action(importing);
 program
   .command('shell')
-  .description("the shell's start, .import and CSV, on three nodes")
+  .description("the shell's start, .import and CSV, and backup, dump and restore, on three nodes")
   .option('--import-rows <n>', 'short rows to import', Number, 300_000)
   .option('--export-rows <n>', 'short rows to export', Number, 100_000)
+  .option('--backup-rows <n>', 'short rows to back up, dump and restore', Number, 1_500_000)
   .option('--rounds <n>', 'runs of each workload', Number, 5)
   .option('--commit <commit>', 'compare with this commit')
   .option('--only <regex>', 'run the workloads whose names match', '')

@@ -84,6 +84,34 @@ export async function* columnsInTransaction(cluster: BenchCluster): AsyncGenerat
   };
 }
 
+/** The CPU time of the cluster for many savepoints in one transaction, and for a tenth of them. */
+export async function* savepoints(cluster: BenchCluster): AsyncGenerator<Comparison> {
+  const { execute, settle, pids } = cluster;
+  let number = 0;
+  for (const [shape, isReleased] of [
+    ['each released', true],
+    ['nested', false],
+  ] as const) {
+    const block = () => {
+      const name = `s${number++}`;
+      return [`SAVEPOINT ${name}`, update(randomKey()), ...(isReleased ? [`RELEASE ${name}`] : [])];
+    };
+    const cpuMsOf = async (count: number): Promise<number> => {
+      const before = cpuMicrosecondsOf(pids);
+      await execute(['BEGIN', ...Array.from({ length: count }, block).flat(), 'COMMIT']);
+      await settle();
+      return (cpuMicrosecondsOf(pids) - before) / 1000;
+    };
+    const [many, few]: [number[], number[]] = [[], []];
+    for (let round = 0; round < 5; round++) {
+      many.push(await cpuMsOf(3000));
+      few.push(await cpuMsOf(300));
+    }
+    const name = `CPU time of 3,000 savepoints, ${shape}`;
+    yield { name, ms: median(many), baseline: '300', baselineMs: median(few) };
+  }
+}
+
 /** The time between two completions, while all clients repeat `work`. */
 const intervalMs = async (work: () => Promise<unknown>, seconds: number): Promise<number> => {
   const endMs = performance.now() + seconds * 1000;

@@ -28,7 +28,11 @@ export interface SqlError {
   readonly extended_code?: string;
 }
 
+/** A node may answer `plain_values` in either form. A plain number is an integer if it is whole. */
 export type EncodedValue =
+  | null
+  | string
+  | number
   | { readonly type: 'null' }
   | { readonly type: 'integer' | 'text'; readonly value: string }
   | { readonly type: 'float'; readonly value: number }
@@ -84,7 +88,7 @@ const closeRequest = '{"type":"close"}';
 /** @param requests JSON, with commas between them. `close` follows, unless a transaction goes on */
 export const pipelineOf = (purpose: Purpose, requests: string, baton?: string): Pipeline => {
   const end = purpose === 'begin' || purpose === 'step' ? '' : `,${closeRequest}`;
-  const body = `{"baton":${JSON.stringify(baton ?? null)},"requests":[${requests}${end}]}`;
+  const body = `{"baton":${JSON.stringify(baton ?? null)},"requests":[${requests}${end}],"plain_values":true}`;
   return { body, baton, purpose };
 };
 

@@ -125,14 +125,20 @@ const rowFrom = (values: readonly EncodedValue[], names: readonly string[], intM
 const ordinary = { enumerable: true, configurable: true, writable: true };
 
 const valueFrom = (encoded: EncodedValue, intMode: Integers): Value => {
+  if (typeof encoded === 'number' && Number.isInteger(encoded)) return integerFrom(encoded, intMode);
+  if (typeof encoded !== 'object' || encoded === null) return encoded;
   if (encoded.type === 'null') return null;
   // A small Buffer is a view of a pool, which holds other data too.
   if (encoded.type === 'blob') return new Uint8Array(Buffer.from(encoded.base64, 'base64')).buffer;
-  if (encoded.type !== 'integer' || intMode === 'string') return encoded.value;
-  if (intMode === 'bigint') return BigInt(encoded.value);
-  const number = Number(encoded.value);
+  return encoded.type === 'integer' ? integerFrom(encoded.value, intMode) : encoded.value;
+};
+
+const integerFrom = (integer: number | string, intMode: Integers): Value => {
+  if (intMode === 'string') return String(integer);
+  if (intMode === 'bigint') return BigInt(integer);
+  const number = Number(integer);
   if (Number.isSafeInteger(number)) return number;
-  if (intMode === 'exact') return BigInt(encoded.value);
+  if (intMode === 'exact') return BigInt(integer);
   const message = `The result has an integer that is too large for a number; set intMode to 'bigint'`;
   throw Object.assign(new RangeError(message), { code: 'INTEGER_TOO_LARGE' });
 };

@@ -122,12 +122,16 @@ const tighten = (): void => {
 /** A measurement takes about 10 µs. */
 const measureIntervalMs = 10;
 
+/** Near the budget, a process that has grown by less is not worth the pause of a collection. */
+const grownBytesMin = 4 * mib;
+
 /** The memory that finished work leaves in a process. Measuring covers every cache at once. */
 export class Leftovers {
   readonly #emptyCaches: () => void;
   readonly #bytesMax: number;
   /** The size of the process without them. */
   #baseBytes = process.memoryUsage.rss();
+  readonly #startBytes = this.#baseBytes;
   #nextMeasureMs = 0;
 
   constructor(emptyCaches: () => void, bytesMax = 64 * mib) {
@@ -145,18 +149,22 @@ export class Leftovers {
   };
 
   /** Returns garbage to the system and, if that is too little, the caches too. */
-  async free(): Promise<void> {
-    this.#nextMeasureMs = Infinity;
-    await returnMemory(collectGarbage);
-    if (this.#measure() > this.#bytesMax / 2) await this.#shrink();
-    this.#nextMeasureMs = 0;
+  free(): Promise<void> {
+    return this.#freeDownTo(this.#bytesMax / 2);
   }
 
-  /** Returns garbage and caches, however little. It does nothing while memory is being freed. */
+  /** The same near the memory budget, if the process has grown. It skips a call during another. */
   async freeAll(): Promise<void> {
     if (this.#nextMeasureMs === Infinity) return;
+    // A base far above the start may include work that was running then, and is garbage now.
+    const mayHideWork = this.#baseBytes > this.#startBytes + this.#bytesMax / 2;
+    if (mayHideWork || this.#measure() > grownBytesMin) await this.#freeDownTo(grownBytesMin);
+  }
+
+  async #freeDownTo(bytes: number): Promise<void> {
     this.#nextMeasureMs = Infinity;
-    await this.#shrink();
+    await returnMemory(collectGarbage);
+    if (this.#measure() > bytes) await this.#shrink();
     this.#nextMeasureMs = 0;
   }
 

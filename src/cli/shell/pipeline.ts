@@ -10,9 +10,12 @@ type HranaValue =
   | { readonly type: 'float'; readonly value: number }
   | { readonly type: 'blob'; readonly base64: string };
 
+/** See `plain_values` in docs/reference/libsql.md. */
+type ResultValue = HranaValue | null | string | number;
+
 interface HranaResult {
   readonly cols: readonly { readonly name: string; readonly decltype: string | null }[];
-  readonly rows: readonly (readonly HranaValue[])[];
+  readonly rows: readonly (readonly ResultValue[])[];
   readonly affected_row_count: number;
 }
 
@@ -87,7 +90,9 @@ const convertResult = (result: HranaResult | null | undefined): ShellResult => {
   };
 };
 
-const sqlValueOf = (value: HranaValue): SqlValue => {
+const sqlValueOf = (value: ResultValue): SqlValue => {
+  if (typeof value === 'number' && Number.isInteger(value)) return BigInt(value);
+  if (typeof value !== 'object' || value === null) return value;
   if (value.type === 'null') return null;
   if (value.type === 'blob') return Buffer.from(value.base64, 'base64');
   return value.type === 'integer' ? BigInt(value.value) : value.value;

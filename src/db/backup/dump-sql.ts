@@ -112,6 +112,11 @@ function* dumpRows(
       const next = rawRows?.next();
       const bytes = next?.done === false ? next.value : [];
       count += 1;
+      const literals = calls.length === 0 ? row.map(shortLiteralOf) : [undefined];
+      if (!literals.includes(undefined)) {
+        yield start + literals.join(separator) + end;
+        continue;
+      }
       yield start;
       for (const [at, value] of row.entries()) {
         if (at > 0) yield separator;
@@ -315,6 +320,9 @@ const chunkBytes = 64 * 1024;
 /** Characters of a text in one chunk of its literal. */
 const chunkCharacters = 64 * 1024;
 
+/** Even a row of 2,000 such texts is small. */
+const shortLength = 1024;
+
 const realLiteral = (value: number): string => {
   // SQLite parses an out-of-range literal as infinity.
   if (value === Number.POSITIVE_INFINITY) return '9.0e+999';
@@ -369,12 +377,21 @@ function* textWithCrLf(value: string): Generator<string> {
   yield `,'${returnMarker}',char(13))`;
 }
 
+/** What one chunk of a plain literal cannot stand for, or may not be the stored bytes. */
+const specialText = /[\0\r\ufffd]/;
+
+/** Undefined unless the value is of the ordinary kind. A row of those is written in one piece. */
+const shortLiteralOf = (value: SqlValue): string | undefined => {
+  if (typeof value === 'number') return realLiteral(value);
+  if (typeof value === 'string')
+    return value.length > shortLength || specialText.test(value) ? undefined : quoteString(value);
+  return value instanceof Uint8Array ? undefined : String(value ?? 'NULL');
+};
+
 /** A literal that evaluates to exactly this value, in chunks. */
 function* literalOf(value: SqlValue): Generator<string> {
-  if (value === null) yield 'NULL';
-  else if (typeof value === 'bigint') yield value.toString();
-  else if (typeof value === 'number') yield realLiteral(value);
-  else if (value instanceof Uint8Array) yield* hexLiteral(value);
+  if (value instanceof Uint8Array) yield* hexLiteral(value);
+  else if (typeof value !== 'string') yield shortLiteralOf(value) ?? '';
   // SQL text ends at a NUL.
   else if (value.includes('\0')) yield* textOfBytes(Buffer.from(value));
   else if (value.includes('\r\n')) yield* textWithCrLf(value);

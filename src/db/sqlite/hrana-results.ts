@@ -18,6 +18,26 @@ export const hranaValue = (value: SqlValue): string => {
   return `{"type":"blob","base64":"${base64.slice(0, Math.ceil((value.length * 4) / 3))}"}`;
 };
 
+/**
+ * Undefined if JSON has no exact form for the value. A whole number stands for an integer, so a
+ * whole real has none. Nor have infinity, a BLOB, and an integer that a double would round.
+ */
+const plainValueOf = (value: SqlValue): null | string | number | undefined => {
+  if (value === null || typeof value === 'string') return value;
+  if (typeof value === 'number')
+    return Number.isFinite(value) && !Number.isInteger(value) ? value : undefined;
+  const integer = typeof value === 'bigint' ? Number(value) : undefined;
+  return Number.isSafeInteger(integer) ? integer : undefined;
+};
+
+/** A row for `plain_values`, in which only the values that need it have libSQL's form. */
+export const plainRow = (row: readonly SqlValue[]): string => {
+  const values = row.map(plainValueOf);
+  // One call for the row takes a fraction of the time of one for each value.
+  if (!values.includes(undefined)) return JSON.stringify(values);
+  return `[${row.map((value, at) => JSON.stringify(values[at]) ?? hranaValue(value)).join()}]`;
+};
+
 /** A StmtResult up to its first row. `columns` is a JSON array. */
 export const hranaHead = (columns: string): string => `{"cols":${columns},"rows":[`;
 

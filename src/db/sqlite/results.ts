@@ -4,7 +4,7 @@ import { isUtf8 } from 'node:buffer';
 import { rowBytesMax } from '#base/limits.ts';
 import { renderBits, resultTooLargePrefix } from '#protocol/outcome.ts';
 import type { EngineColumn, SqlValue } from './connection.ts';
-import { hranaError, hranaHead, hranaTail, hranaValue } from './hrana-results.ts';
+import { hranaError, hranaHead, hranaTail, hranaValue, plainRow } from './hrana-results.ts';
 import { jsonBytes, jsonReal, jsonString, textFromBytes } from './json-text.ts';
 
 /** Limits on the results of one request. A result that exceeds one is replaced by an error. */
@@ -152,6 +152,10 @@ const sortedKeys = (names: readonly string[]): readonly Key[] => {
     .map(([name, column]) => [jsonString(name), column]);
 };
 
+/** It is checked before a value is encoded, which could exceed V8's string limit. */
+const lengthOf = (value: SqlValue): number =>
+  typeof value === 'string' || value instanceof Uint8Array ? value.length : 0;
+
 const timeField = (render: number, seconds: number): string =>
   (render & renderBits.timings) === 0 ? '' : `,"time":${jsonReal(seconds)}`;
 
@@ -161,6 +165,7 @@ export class RowsEncoder {
   readonly #associative: boolean;
   readonly #blobArray: boolean;
   readonly #hrana: boolean;
+  readonly #hasPlainValues: boolean;
   readonly #names: readonly string[];
   readonly #limits: ResultLimits;
   readonly #keys: readonly Key[];
@@ -178,6 +183,7 @@ export class RowsEncoder {
     this.#names = (render & renderBits.qualifyColumns) === 0 ? shape.names : shape.qualifiedNames;
     this.#limits = limits;
     this.#hrana = isHrana(render);
+    this.#hasPlainValues = this.#hrana && (render & renderBits.rawValues) !== 0;
     this.#types = shape.types;
     this.#kinds = kindsFor(shape, render);
     this.#keys = this.#associative ? sortedKeys(this.#names) : [];
@@ -279,6 +285,10 @@ export class RowsEncoder {
   }
 
   #encodeArray(row: readonly SqlValue[]): string {
+    if (this.#hasPlainValues) {
+      this.#checkBytes(row.reduce((sum: number, value) => sum + lengthOf(value), 0));
+      return plainRow(row);
+    }
     const kinds = this.#kinds;
     let text = '[';
     for (let at = 0; at < row.length; at++) {
@@ -300,8 +310,7 @@ export class RowsEncoder {
   }
 
   #encodeValue(value: SqlValue, kind: ColumnKind): string {
-    // Check first: encoding a huge value could exceed V8's string limit.
-    if (typeof value === 'string' || value instanceof Uint8Array) this.#checkBytes(value.length);
+    this.#checkBytes(lengthOf(value));
     return this.#hrana ? hranaValue(value) : jsonValue(value, kind, this.#blobArray);
   }
 

@@ -92,14 +92,14 @@ export class SavepointStack {
   rollBackTo(level: Level): void {
     this.#transactions.nested(level.depth).rollBack();
     this.#depth = level.depth;
-    this.#userLevels = this.#userLevels.filter(({ depth }) => depth <= level.depth);
+    this.#forgetFrom(level.depth + 1);
     this.prefix.rollBackTo(level.prefixLength);
     level.restoreState();
   }
 
   /** Forgets a level of the user and all later ones. SQLite keeps them until `releaseUnused`. */
   release(level: Level): void {
-    this.#userLevels = this.#userLevels.filter(({ depth }) => depth < level.depth);
+    this.#forgetFrom(level.depth);
   }
 
   /** Undoes and ends the user's transaction, if there is one. */
@@ -147,5 +147,10 @@ export class SavepointStack {
   /** Releases all savepoints, and keeps their work. Call it last, if a transaction is open. */
   close(): void {
     this.#transactions.nested(1).end(true);
+  }
+
+  /** It visits only the levels that end, however many lie beneath them. */
+  #forgetFrom(depth: number): void {
+    this.#userLevels.length = this.#userLevels.findLastIndex((level) => level.depth < depth) + 1;
   }
 }

@@ -31,7 +31,7 @@ export type Answer<Kind extends DataRequest['kind']> = ReplyTo<Kind> | WriteRefu
 
 const furtherRows: DataRequest = { kind: 'query', texts: [], statements: [] };
 
-const render = renderBits.wanted | renderBits.rows | renderBits.hrana;
+const libsqlRender = renderBits.wanted | renderBits.rows | renderBits.hrana;
 
 /**
  * A shorter result needs no reservation. That includes the acknowledgment of a write: if a lack of
@@ -57,6 +57,8 @@ export class DataClient {
   attempt: Attempt | undefined;
   /** Foreign keys are on, but not at the wish of the client or the operator. */
   guardsReplace: boolean;
+  /** The client also reads values that are not wrapped in libSQL's objects. */
+  readsPlainValues = false;
   readonly #request: FastifyRequest;
   readonly #connection: CallConnection;
   readonly #caller: Caller;
@@ -190,10 +192,12 @@ export class DataClient {
       return Promise.resolve(prepared);
     }
     const { data } = this.#request.server.services;
+    // Every replica stores the result of a write for its repeat, and all must store the same text.
+    const isPlain = this.readsPlainValues && request.kind !== 'request';
     const reply = data.run<Kind>(
       this.#caller,
       prepared as typeof request,
-      this.#options(hasUserLevel),
+      this.#options(hasUserLevel, libsqlRender | (isPlain ? renderBits.rawValues : 0)),
     );
     return this.#answerOf(request, reply);
   }
@@ -203,7 +207,7 @@ export class DataClient {
     return this.#answerOf(furtherRows, rest.next());
   }
 
-  #options(hasUserLevel: boolean): RequestOptions {
+  #options(hasUserLevel: boolean, render = libsqlRender): RequestOptions {
     const { timeoutMs, forwardedMs, level: requested } = this.#request.state.parameters;
     if (this.#defaults === 'cluster') {
       const level = hasUserLevel ? requested : 'weak';

@@ -18,7 +18,7 @@ import { type Baton, formatBaton, type IdleState, parseBaton } from './batons.ts
 import { hasEnded } from './failures.ts';
 import {
   Failure,
-  pipelineBody,
+  ownPipelineBody,
   requestFailure,
   requestsFrom,
   type StreamRequest,
@@ -42,7 +42,7 @@ export const markSchema = Type.String({
 });
 
 export const repeatableBody = Type.Object({
-  ...pipelineBody.properties,
+  ...ownPipelineBody.properties,
   guard_replace: Type.Optional(
     Type.Boolean({ description: 'Refuses a REPLACE that could run the action of a foreign key.' }),
   ),
@@ -61,12 +61,14 @@ export interface Pipeline {
   readonly baton: string | null;
   readonly requests: readonly StreamRequest[];
   readonly guardsReplace: boolean;
+  readonly readsPlainValues: boolean;
 }
 
 /** @throws CodedError `bad_request` */
 export function* pipelineFrom(body: Type.Static<typeof repeatableBody>): Sliced<Pipeline> {
   const requests = yield* requestsFrom(body.requests);
-  return { baton: body.baton ?? null, requests, guardsReplace: body.guard_replace === true };
+  const { guard_replace: guardsReplace = false, plain_values: readsPlainValues = false } = body;
+  return { baton: body.baton ?? null, requests, guardsReplace, readsPlainValues };
 }
 
 /** An exchange whose responses have the current mark, and which can fail as a whole. */
@@ -184,7 +186,7 @@ export const refusalOf = (
 const run = (
   exchange: RepeatableExchange,
   attempt: Attempt,
-  { requests, guardsReplace }: Pipeline,
+  { requests, guardsReplace, readsPlainValues }: Pipeline,
   baton: string | Stream | null,
   reportsState: boolean,
 ): Promise<void> => {
@@ -194,7 +196,8 @@ const run = (
     exchange.breakOff();
     throw attempt.stoppedBy;
   };
-  return serve(exchange, { baton, mayBeExpired, attempt, guardsReplace }, (interpreter, stream) => {
+  const opening = { baton, mayBeExpired, attempt, guardsReplace, readsPlainValues };
+  return serve(exchange, opening, (interpreter, stream) => {
     exchange.socketSide?.watch(stream);
     return andThen(
       interpreter.runPipeline(requests, () => suspend(exchange, stream, reportsState)),

@@ -99,18 +99,20 @@ interface Opening {
   readonly attempt?: Attempt;
   /** The client says that its user has not asked for foreign keys. */
   readonly guardsReplace?: boolean;
+  readonly readsPlainValues?: boolean;
 }
 
 /** Runs a request on its stream. `run` gives the body, and suspends the stream. */
 export const serve = async (
   exchange: Exchange,
-  { baton, mayBeExpired, defaults, attempt, guardsReplace = false }: Opening,
+  { baton, mayBeExpired, defaults, attempt, guardsReplace = false, readsPlainValues = false }: Opening,
   run: (interpreter: Interpreter, stream: Stream) => Awaitable<Body>,
 ): Promise<void> => {
   const { request, requestId, charge, connection } = exchange;
   const client = new DataClient(request, defaults, requestId, charge, connection);
   client.attempt = attempt;
   client.guardsReplace ||= guardsReplace;
+  client.readsPlainValues = readsPlainValues;
   let stream: Stream;
   if (baton === null) stream = Stream.create(client);
   else if (typeof baton !== 'string') stream = baton.servedBy(client);

@@ -5,7 +5,7 @@ import { execFileSync } from 'node:child_process';
 import { once } from 'node:events';
 import { PassThrough } from 'node:stream';
 import { test } from 'node:test';
-import { collectRegularly } from '#base/io/garbage-collector.ts';
+import { collectRegularly, Leftovers } from '#base/io/garbage-collector.ts';
 import { Link } from '#base/ipc/link.ts';
 
 /** Runs a module that may use V8's test functions. */
@@ -15,6 +15,20 @@ const outputOf = (input: string, ...extra: readonly string[]): string => {
     input,
   }).toString();
 };
+
+test('near the budget, a process frees memory only if it has grown', async (t) => {
+  const mib = 2 ** 20;
+  let rss = 100 * mib;
+  t.mock.method(process.memoryUsage, 'rss', () => rss);
+  const emptyCaches = t.mock.fn();
+  const leftovers = new Leftovers(emptyCaches);
+  const shrinksAt = async (sizeMib: number): Promise<number> => {
+    rss = sizeMib * mib;
+    await leftovers.freeAll();
+    return emptyCaches.mock.callCount();
+  };
+  assert.deepEqual([await shrinksAt(102), await shrinksAt(110), await shrinksAt(111)], [0, 1, 1]);
+});
 
 test('the buffers that a link has carried do not pile up, even if they were kept a while', async () => {
   const mib = 2 ** 20;

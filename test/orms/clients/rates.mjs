@@ -1,4 +1,5 @@
 // Measures one client, which its first argument names. tools/bench/clients.ts sends the jobs.
+import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { setTimeout } from 'node:timers/promises';
 import { connectBare } from '../../../tools/bench/bare-client.ts';
@@ -42,6 +43,7 @@ const setup = [
   'INSERT INTO rates (n) VALUES (0)',
   ...setupOf(accounts),
   ...contentionSetup(key),
+  ...readFileSync(new URL('../../../tools/bench/rows.sql', import.meta.url), 'utf8').split(';'),
   ...(client === 'postgres' ? [] : pageSetup),
 ];
 for (const sql of setup) await db.execute(statement(sql));
@@ -49,10 +51,14 @@ for (const sql of setup) await db.execute(statement(sql));
 const read = { sql: 'SELECT * FROM rates WHERE id = ?', args: [1] };
 const insert = { sql: 'INSERT INTO rates (n) VALUES (?)', args: [1] };
 const inserts = Array.from({ length: 10_000 }, (_, at) => ({ ...insert, args: [at] }));
+const page = 'SELECT * FROM rates_short WHERE id > ? ORDER BY id LIMIT 100';
+const texts = Array.from({ length: 60 }, (_, at) => `'the text of ' || name AS c${at}`).join();
 const workloads = {
   read: () => db.execute(read),
   insert: () => db.execute(insert),
-  result: () => db.execute(statement('SELECT * FROM tpcb_accounts')),
+  'short rows': () => db.execute(statement('SELECT * FROM rates_short')),
+  page: () => db.execute({ sql: page, args: [Math.floor(Math.random() * 99_900)] }),
+  'wide rows': () => db.execute(statement(`SELECT ${texts} FROM rates_short LIMIT 2000`)),
   tpcb: () => db.transaction(drawTransaction(accounts, 'statements')),
   'db.batch': () => db.batch(inserts),
   'tx.batch': () => db.batchInTransaction(inserts),

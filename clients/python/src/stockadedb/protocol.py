@@ -93,6 +93,7 @@ class Pipeline(TypedDict):
     baton: str | None
     requests: list[Request]
     guard_replace: NotRequired[bool]
+    plain_values: NotRequired[bool]
 
 
 #: A baton with this prefix continues no stream. It begins one with the counters of an earlier one.

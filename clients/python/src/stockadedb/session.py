@@ -297,6 +297,7 @@ class Session:
             "baton": baton or STATE_PREFIX + self._state,
             "requests": requests,
             "guard_replace": self._guards_replace,
+            "plain_values": True,
         }
         try:
             response = self._cluster.call(purpose, pipeline, self._timeout)

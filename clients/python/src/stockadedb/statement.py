@@ -199,6 +199,7 @@ def decode(value: Any) -> Any:
     """Converts a `Value` of libSQL's protocol, and returns any other object as it is.
 
     The JSON parser calls it for each object, so that a large result never exists as dictionaries.
+    Plain values need no conversion.
     """
     kind = value.get("type")
     if kind == "integer":

@@ -330,7 +330,8 @@ const realLiteral = (value: number): string => {
   if (Object.is(value, -0)) return '-0.0';
   const text = String(value);
   // Like SQLite, write a decimal point before any exponent.
-  return text.includes('.') ? text : text.replace(/^(-?\d+)/, '$1.0');
+  if (text.includes('.')) return text;
+  return text.includes('e') ? text.replace('e', '.0e') : `${text}.0`;
 };
 
 function* hexLiteral(bytes: Uint8Array): Generator<string> {

@@ -68,7 +68,7 @@ const resultSetFrom = (
   return new DecodedResult(
     columns,
     cols.map(({ decltype }) => decltype ?? ''),
-    rows.map((values) => rowFrom(values, columns, intMode)),
+    rowsFrom(rows, columns, intMode),
     changes,
     typeof rowid === 'string' ? BigInt(rowid) : undefined,
   );
@@ -108,21 +108,32 @@ const jsonOf = (value: Value): unknown => {
   return typeof value === 'object' && value ? Buffer.from(value).toString('base64') : value;
 };
 
-/** Of two columns with one name, the first has it. */
-const rowFrom = (values: readonly EncodedValue[], names: readonly string[], intMode: Integers) => {
-  const row = Object.defineProperty({}, 'length', { value: values.length }) as Row;
-  for (const [at, encoded] of values.entries()) {
-    const value = valueFrom(encoded, intMode);
-    const name = names[at] ?? '';
-    Object.defineProperty(row, at, { value });
-    if (!(name in row)) row[name] = value;
-    // A column may be called `__proto__`.
-    else if (!Object.hasOwn(row, name)) Object.defineProperty(row, name, { ...ordinary, value });
-  }
-  return row;
+/** The name under which a row has each column. Of two columns with one name, the first has it. */
+const keysOf = (names: readonly string[]): readonly (string | undefined)[] => {
+  const taken = new Set(['length']);
+  return names.map((name, at) => {
+    const key = taken.add(String(at)).has(name) ? undefined : name;
+    taken.add(name);
+    return key;
+  });
 };
 
-const ordinary = { enumerable: true, configurable: true, writable: true };
+/** As in `@libsql/client`, a row also has its length and its values by position, but hides them. */
+const rowsFrom = (rows: StatementResult['rows'], names: readonly string[], intMode: Integers) => {
+  const keys = keysOf(names);
+  // A copy is faster than adding each key, and has a column called `__proto__` as its own.
+  const blank = Object.fromEntries(keys.filter((key) => key !== undefined).map((key) => [key, null]));
+  return rows.map((values): Row => {
+    const row: Record<string, Value> = { ...blank };
+    for (let at = 0; at < values.length; at++) {
+      const key = keys[at];
+      const value = valueFrom(values[at] ?? null, intMode);
+      if (key !== undefined) row[key] = value;
+      Reflect.defineProperty(row, at, { value });
+    }
+    return Object.defineProperty(row, 'length', { value: values.length }) as Row;
+  });
+};
 
 const valueFrom = (encoded: EncodedValue, intMode: Integers): Value => {
   if (typeof encoded === 'number' && Number.isInteger(encoded)) return integerFrom(encoded, intMode);

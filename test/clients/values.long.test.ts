@@ -21,7 +21,16 @@ type Value = null | bigint | number | string | Buffer;
 const edges: Value[] = [
   ...[0n, 2n ** 53n - 1n, 2n ** 53n, 2n ** 53n + 1n, 2n ** 63n - 1n].flatMap((n) => [n, -n]),
   ...[0, 5, 0.5, 1e21, 2 ** 53, 5e-324, Infinity].flatMap((real) => [real, -real]),
-  ...[null, -(2n ** 63n), '', '5', '\0\n"\\\u2028😀', '{"type":"null"}', Buffer.of(), Buffer.of(255)],
+  ...[
+    null,
+    -(2n ** 63n),
+    '',
+    '5',
+    '\0\n"\\\u2028😀',
+    '{"type":"null"}',
+    Buffer.of(),
+    Buffer.of(255),
+  ],
 ];
 const value = fc.oneof(
   fc.constantFrom(...edges),

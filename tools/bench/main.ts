@@ -479,7 +479,11 @@ program
 program
   .command('waits')
   .description('interactive transactions, schema changes and loads, on three nodes')
-  .option('--only <regex>', 'run those that match: transactions, columns, savepoints, schema, loads', '')
+  .option(
+    '--only <regex>',
+    'run those that match: transactions, columns, savepoints, schema, loads',
+    '',
+  )
   .action(waits);
 program
   .command('soak')

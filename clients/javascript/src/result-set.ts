@@ -122,7 +122,9 @@ const keysOf = (names: readonly string[]): readonly (string | undefined)[] => {
 const rowsFrom = (rows: StatementResult['rows'], names: readonly string[], intMode: Integers) => {
   const keys = keysOf(names);
   // A copy is faster than adding each key, and has a column called `__proto__` as its own.
-  const blank = Object.fromEntries(keys.filter((key) => key !== undefined).map((key) => [key, null]));
+  const blank = Object.fromEntries(
+    keys.filter((key) => key !== undefined).map((key) => [key, null]),
+  );
   return rows.map((values): Row => {
     const row: Record<string, Value> = { ...blank };
     for (let at = 0; at < values.length; at++) {
@@ -136,7 +138,8 @@ const rowsFrom = (rows: StatementResult['rows'], names: readonly string[], intMo
 };
 
 const valueFrom = (encoded: EncodedValue, intMode: Integers): Value => {
-  if (typeof encoded === 'number' && Number.isInteger(encoded)) return integerFrom(encoded, intMode);
+  if (typeof encoded === 'number' && Number.isInteger(encoded))
+    return integerFrom(encoded, intMode);
   if (typeof encoded !== 'object' || encoded === null) return encoded;
   if (encoded.type === 'null') return null;
   // A small Buffer is a view of a pool, which holds other data too.

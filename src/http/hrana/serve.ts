@@ -105,7 +105,14 @@ interface Opening {
 /** Runs a request on its stream. `run` gives the body, and suspends the stream. */
 export const serve = async (
   exchange: Exchange,
-  { baton, mayBeExpired, defaults, attempt, guardsReplace = false, readsPlainValues = false }: Opening,
+  {
+    baton,
+    mayBeExpired,
+    defaults,
+    attempt,
+    guardsReplace = false,
+    readsPlainValues = false,
+  }: Opening,
   run: (interpreter: Interpreter, stream: Stream) => Awaitable<Body>,
 ): Promise<void> => {
   const { request, requestId, charge, connection } = exchange;

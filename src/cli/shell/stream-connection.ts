@@ -65,7 +65,7 @@ export class StreamConnection implements ShellConnection {
     const result = await this.#send(executeRequest(statement), options);
     const isTooLarge = result.kind === 'failed' && result.code === 'RESPONSE_TOO_LARGE';
     const isPlainRead = sql.kind === 'read' && this.transaction === 'none';
-    // BLOBs and whole reals take fewer bytes in the JSON of /db/query, so they may fit there. That runs
+    // BLOBs and whole reals take fewer bytes in the JSON of /db/query, so they may fit. That runs
     // the statement again outside the stream, which is only right for a read that needs no state.
     if (isTooLarge && isPlainRead && !usesPreviousStatement(statement))
       return new SingleStatements(this.#client, '/db/query').run(statement, options);

@@ -75,12 +75,32 @@ export const isErrorCode = (text: string): text is ErrorCode =>
 /** Whether the request's changes were applied. */
 export type Applied = 'no' | 'unknown' | 'yes';
 
+/**
+ * What other code must know about a failure, where its error code does not tell. Nodes exchange the
+ * names, and clients never see them.
+ *
+ * - `damage`: SQLite has found the database file corrupt or truncated
+ * - `foreign-key`: a deferred foreign key has failed the commit
+ * - `rolled-back`: a repeated request was rolled back when it first ran, and its results are gone
+ * - `stream-expired`: the server does not know the baton of a libSQL stream
+ */
+const conditions = ['damage', 'foreign-key', 'rolled-back', 'stream-expired'] as const;
+
+export type Condition = (typeof conditions)[number];
+
+/** Undefined for anything else, such as a condition of a later release. */
+export const conditionFrom = (name: unknown): Condition | undefined =>
+  conditions.find((condition) => condition === name);
+
 /** Optional details of a {@link CodedError}. */
 export interface ErrorDetails {
   /** What to do next, as a sentence. */
   readonly hint?: string;
   /** Set by every operation that could have changed data. */
   readonly applied?: Applied;
+  readonly condition?: Condition | undefined;
+  /** The message without its remark that the outcome is unknown, for a caller who knows more. */
+  readonly reason?: string | undefined;
   /** Suggested delay before a retry. */
   readonly retryAfterSeconds?: number;
   /** The statement of a loaded script that failed: its line, counted from 1, and why. */
@@ -104,6 +124,10 @@ export class CodedError extends Error {
 /** The message of anything that was thrown. */
 export const messageOf = (error: unknown): string =>
   error instanceof Error ? error.message : String(error);
+
+/** The condition of anything that was thrown. */
+export const conditionOf = (error: unknown): Condition | undefined =>
+  error instanceof CodedError ? error.details.condition : undefined;
 
 /** All that a client is told about a bug. */
 export const internalErrorMessage =

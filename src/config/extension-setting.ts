@@ -36,10 +36,12 @@ export const extensionList = (description: string): Setting<readonly Extension[]
   return new Setting(
     Type.Array(extension, { description, default: [] }),
     (text, { key, directory }) => {
+      const refusal = (reason: string) => configError(`${key}: ${reason}`, hint);
       // The lines are those of the JSON, which the operator may never have seen.
-      const refusal = (reason: string) =>
-        configError(`${key}: ${reason.replace(/^line \d+: /, '')}`, hint);
-      return parseJsonFile(extensions, text || '[]', refusal).value.map((item) => {
+      const file = parseJsonFile(extensions, text || '[]', (_, withoutLine) =>
+        refusal(withoutLine),
+      );
+      return file.value.map((item) => {
         const [functions, modules] = [normalize(item.functions), normalize(item.modules)];
         const deterministic = normalize(item.deterministic);
         const unlisted = deterministic.find((name) => ![...functions, ...modules].includes(name));

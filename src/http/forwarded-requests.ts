@@ -91,7 +91,14 @@ export class ForwardedRequests {
       const reply = await (request === undefined
         ? this.#continue(message)
         : data.run(this.#callerOf(message, charge), request, options));
-      const { json, error, raftIndex, warning, rest } = flattenReply(reply, options);
+      const {
+        json,
+        error,
+        raftIndex,
+        warning,
+        condition = '',
+        rest,
+      } = flattenReply(reply, options);
       if (json.length > payloadBytesMax) {
         rest?.close();
         const applied = message.kind !== 'query' && raftIndex > 0 ? 'yes' : 'no';
@@ -111,6 +118,8 @@ export class ForwardedRequests {
         raftIndex,
         warning,
         resultId,
+        condition,
+        reason: '',
         servedBy,
         microseconds,
       });
@@ -118,8 +127,11 @@ export class ForwardedRequests {
       const { applied = error instanceof CodedError ? 'no' : 'unknown', ...response } =
         errorResponseFrom(error);
       const result = resultOf(renderErrorBody({ ...response, applied }, requestId));
+      const { condition = '', reason = '' } = error instanceof CodedError ? error.details : {};
       return encodeForwardReply({
         ...result,
+        condition,
+        reason,
         servedBy: '',
         resultId: '',
         status: response.status,

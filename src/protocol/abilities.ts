@@ -17,7 +17,7 @@ export type Ability = (typeof abilities)[number];
 
 /**
  * A peer that lacks this ability is refused as too old. When you raise it, delete what exists only
- * for the peers that are then refused.
+ * for the peers that are then refused: previous-release.ts, and the remarks that point to it.
  *
  * cli/check/check-upgrade.ts and its marker serve the files of every 1.x release, and so stay.
  */

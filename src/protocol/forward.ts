@@ -185,6 +185,10 @@ export interface ForwardReply {
   readonly warning: string;
   /** The ID under which the next chunk of `json` can be fetched, or empty after the last. */
   readonly resultId: string;
+  /** A `Condition` of `error`, or of the error in `json`. Empty if there is none. */
+  readonly condition: string;
+  /** `ErrorDetails.reason` of the error in `json`, or empty. */
+  readonly reason: string;
 }
 
 /** In the order of ForwardRequest.Level in forward.proto, which starts at 1. */

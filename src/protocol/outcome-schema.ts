@@ -34,7 +34,15 @@ export const outcomeSchema = kinds([
   }),
   fields({ kind: Type.Literal('schema-changed'), schemaIndex: count() }),
   // The request already ran as entry `index`. This is its stored outcome, unless that is `lost`.
-  fields({ kind: Type.Literal('repeated'), index: count(), json: bytes, error: text, lost: flag }),
+  fields({
+    kind: Type.Literal('repeated'),
+    index: count(),
+    json: bytes,
+    error: text,
+    lost: flag,
+    /** Its results are gone, and it was rolled back. */
+    wasRolledBack: Type.Optional(flag),
+  }),
   // The idempotency key belongs to a different request. Nothing ran.
   fields({ kind: Type.Literal('key-reused') }),
   // The interactive transaction has not committed.

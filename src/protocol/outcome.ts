@@ -1,4 +1,5 @@
 // The result of a command as reported by the writer.
+import type { Condition } from '#base/errors.ts';
 import type { Message } from '#base/json/message-shape.ts';
 import type { outcomeSchema } from './outcome-schema.ts';
 
@@ -32,25 +33,19 @@ export const requestedRenderBits = 255;
 /** Whether a result in the format `renderBits.hrana` is an Error, and not a StmtResult. */
 export const isHranaError = (text: string): boolean => text.startsWith('{"message"');
 
-// Results in rqlite's format have no error codes, so the write queue recognizes the next two errors
-// by their text. Do not change it: replicas store these results, and the leader that produced one
-// may run another release.
-
 /** Begins the error of a statement that has succeeded, but whose rows were dropped. */
 export const resultTooLargePrefix = 'result too large: ';
 
-/** The error of a repeated request that was rolled back, once its results are forgotten. */
-export const repeatedRollbackError =
-  'the request failed when it was first sent; nothing was applied';
-
-/**
- * SQLite's message, which is the error of a request whose commit a deferred foreign key has failed,
- * and ends the refusal of such a COMMIT. Neither has a place for SQLite's code between nodes.
- */
+/** SQLite's message. Replicas store it, without a code, for a commit that a deferred key has failed. */
 export const foreignKeyMessage = 'FOREIGN KEY constraint failed';
 
-export const isForeignKeyFailure = (message: string): boolean =>
-  message.endsWith(foreignKeyMessage);
+/** The condition of the error of a request as a whole. */
+export const conditionOfOutcome = (
+  outcome: Extract<Outcome, { error: string }>,
+): Condition | undefined => {
+  if (outcome.error === foreignKeyMessage) return 'foreign-key';
+  return outcome.kind === 'repeated' && outcome.wasRolledBack === true ? 'rolled-back' : undefined;
+};
 
 /** The outcome of a request without statements, such as a barrier. */
 export const noResults: Outcome = {

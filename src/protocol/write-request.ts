@@ -1,5 +1,5 @@
 // The requests that the sequencer accepts, and its replies.
-import type { Applied, ErrorCode } from '#base/errors.ts';
+import type { Applied, ErrorCode, ErrorDetails } from '#base/errors.ts';
 import { unreachable } from '#base/invariant.ts';
 import type { Refusal } from '#raft/ready.ts';
 import type { Outcome } from './outcome.ts';
@@ -49,7 +49,7 @@ export interface WriteRequest extends QueuedRequest {
 }
 
 /** Why a request has no outcome, and whether it took effect nevertheless. */
-export interface WriteRefusal {
+export interface WriteRefusal extends Pick<ErrorDetails, 'condition' | 'reason'> {
   readonly kind: 'refused';
   readonly code: ErrorCode;
   readonly message: string;
@@ -71,15 +71,16 @@ export const refused = (code: ErrorCode, message: string): WriteRefusal => ({
   applied: 'no',
 });
 
-/** The message of a refusal whose outcome is unknown. Peers exchange it, so it must not change. */
-export const withDoubt = (
+/** A refusal whose outcome is unknown. A peer may read its wording: see previous-release.ts. */
+export const inDoubt = (
+  code: ErrorCode,
   reason: string,
   subject: 'it is' | 'a write was' | 'the write was',
-): string => `${reason}; whether ${subject} applied is not known`;
-
-/** Undoes `withDoubt`, for a caller who knows more about the outcome. */
-export const withoutDoubt = (message: string): string =>
-  message.replace(/; whether [a-z ]{1,20} applied is not known$/, '');
+): WriteRefusal => ({
+  ...refused(code, `${reason}; whether ${subject} applied is not known`),
+  applied: 'unknown',
+  reason,
+});
 
 export const notLeader = refused('not_leader', 'this node is not the leader');
 

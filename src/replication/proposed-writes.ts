@@ -4,11 +4,11 @@
 import type { EntryId } from '#db/writer/state-machine.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import {
+  inDoubt,
   type Respond,
   refused,
   type WriteRefusal,
   type WriteReply,
-  withDoubt,
 } from '#protocol/write-request.ts';
 
 /** The outcome of an entry that was applied from the log. */
@@ -29,16 +29,9 @@ interface ProposedWrite extends EntryId {
 
 const entryReplaced = refused('leadership_lost', 'another leader took over; nothing was applied');
 
-const outcomeUnknown: WriteRefusal = {
-  ...entryReplaced,
-  message: withDoubt('another leader took over', 'the write was'),
-  applied: 'unknown',
-};
+const outcomeUnknown = inDoubt('leadership_lost', 'another leader took over', 'the write was');
 
-const timedOut: WriteRefusal = {
-  ...refused('timeout', withDoubt('the request timed out', 'it is')),
-  applied: 'unknown',
-};
+const timedOut = inDoubt('timeout', 'the request timed out', 'it is');
 
 const resultLost: WriteRefusal = {
   ...refused('result_lost', 'the write was applied, but its result was lost with the writer'),

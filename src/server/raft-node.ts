@@ -265,7 +265,9 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     calls,
     ranking,
     supervisor,
-    diskError: () => supervisor.diskError || (disk.isStalled ? 'its disk does not respond' : ''),
+    diskError: () =>
+      supervisor.diskError ??
+      (disk.isStalled ? new CodedError('storage_failed', 'its disk does not respond') : undefined),
     alarms,
     effects,
     log,

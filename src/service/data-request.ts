@@ -1,5 +1,6 @@
 // Data requests and their replies. Only routes and forwarded-request.ts render a reply.
 
+import type { Condition } from '#base/errors.ts';
 import { CodedError } from '#base/errors.ts';
 import type { ResultColumn } from '#protocol/authorization.ts';
 import type { BackendRefusal } from '#protocol/backend.ts';
@@ -220,6 +221,8 @@ export interface DataResult extends Served {
   readonly json: Uint8Array;
   /** rqlite's top-level `error`, empty when there is none. */
   readonly error: string;
+  /** Of `error`. */
+  readonly condition?: Condition | undefined;
   /** 0 when no log entry was made. */
   readonly raftIndex: number;
   /** A one-line warning for the client, or empty. */
@@ -287,7 +290,8 @@ export class SchemaChanged extends CodedError {
 /** Returns a reply of the backend. @throws CodedError if it is a refusal */
 export const accepted = <Reply extends object>(reply: Reply | BackendRefusal): Reply => {
   if (!isRefusal(reply)) return reply;
-  throw new CodedError(reply.code, reply.message, { applied: reply.applied });
+  const { code, message, applied, condition, reason } = reply;
+  throw new CodedError(code, message, { applied, condition, reason });
 };
 
 export const isRefusal = (reply: object): reply is BackendRefusal =>

@@ -4,9 +4,10 @@
 // A large result stays with the API server that produces it, and each further chunk is fetched by a
 // request of its own. The steps of a read-only transaction go to their API server in the same way.
 
-import { CodedError, isErrorCode } from '#base/errors.ts';
+import { CodedError, type Condition, conditionFrom, isErrorCode } from '#base/errors.ts';
 import { itemsOfText, Pace, type Sliced } from '#base/sliced.ts';
-import { type ForwardRequest, holderOf, type Level } from '#protocol/forward.ts';
+import { type ForwardReply, type ForwardRequest, holderOf, type Level } from '#protocol/forward.ts';
+import { conditionFromWords, reasonFromWords } from '#protocol/previous-release.ts';
 import type { Backend } from './backend.ts';
 import { accepted, type DataReply, type DataResult, Redirect } from './data-request.ts';
 import { messageOf, unflattenReply } from './forwarded-request.ts';
@@ -95,17 +96,25 @@ const exchange = async (
     throw new CodedError('transaction_ended', message);
   }
   const chunk = accepted(reply);
-  if (chunk.status !== 200) throw errorFromLeader(chunk.json);
-  return { ...chunk, kind: 'rows' };
+  if (chunk.status !== 200) throw errorFromLeader(chunk);
+  return { ...chunk, kind: 'rows', condition: conditionIn(chunk, chunk.error) };
 };
 
+const conditionIn = ({ condition }: ForwardReply, message: string): Condition | undefined =>
+  conditionFrom(condition) ?? conditionFromWords(message);
+
 /** Anything unclear in the leader's error body counts as an unknown outcome. */
-const errorFromLeader = (json: Uint8Array): CodedError => {
+const errorFromLeader = (reply: ForwardReply): CodedError => {
   try {
-    const { code, error, applied } = JSON.parse(Buffer.from(json).toString());
+    const { code, error, applied } = JSON.parse(Buffer.from(reply.json).toString());
     const isKnown = applied === 'no' || applied === 'yes';
+    const message = String(error);
     if (isErrorCode(code))
-      return new CodedError(code, String(error), { applied: isKnown ? applied : 'unknown' });
+      return new CodedError(code, message, {
+        applied: isKnown ? applied : 'unknown',
+        condition: conditionIn(reply, message),
+        reason: reply.reason || reasonFromWords(message),
+      });
   } catch {
     // Reported below.
   }

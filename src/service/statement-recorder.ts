@@ -1,14 +1,13 @@
 // Adds what readers and the writer have measured to the statement statistics. Only the API server
 // that has a statement executed records it, so a forwarded request counts once.
 import { LRUCache } from 'lru-cache';
-import type { CodedError, ErrorCode } from '#base/errors.ts';
+import type { CodedError, Condition, ErrorCode } from '#base/errors.ts';
 import {
   otherStatements,
   StatementStatistics,
   statementCharactersMax,
 } from '#base/telemetry/statement-statistics.ts';
 import { tokensOf } from '#db/sql/tokenizer.ts';
-import { isForeignKeyFailure } from '#protocol/outcome.ts';
 import {
   CostMeter,
   furtherTexts,
@@ -182,7 +181,8 @@ export class StatementRecorder {
     const { code } = error;
     // A ROLLBACK follows a failure that was counted, and the other steps are not statements.
     if (!('texts' in request)) {
-      if (request.kind === 'transaction-commit') this.recordCommitFailure(error.message, code);
+      if (request.kind === 'transaction-commit')
+        this.recordCommitFailure(error.details.condition, code);
       else if (request.kind === 'transaction-open' || request.kind === 'read-begin')
         this.counts.addFailed(code);
       return;
@@ -205,8 +205,8 @@ export class StatementRecorder {
   }
 
   /** A deferred foreign key is an ordinary constraint, although the commit reports it. */
-  recordCommitFailure(message: string, code: FailureCode): void {
-    this.counts.addFailed(isForeignKeyFailure(message) ? 'SQLITE_CONSTRAINT' : code);
+  recordCommitFailure(condition: Condition | undefined, code: FailureCode): void {
+    this.counts.addFailed(condition === 'foreign-key' ? 'SQLITE_CONSTRAINT' : code);
   }
 
   /**

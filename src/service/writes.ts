@@ -11,7 +11,12 @@ import { encodeCommandSliced } from '#protocol/command-codec.ts';
 import { encodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
 import { indexOfMark } from '#protocol/mark.ts';
-import { renderBits, requestedRenderBits } from '#protocol/outcome.ts';
+import {
+  conditionOfOutcome,
+  type Outcome,
+  renderBits,
+  requestedRenderBits,
+} from '#protocol/outcome.ts';
 import type { WriteReply } from '#protocol/write-request.ts';
 import type { WriteTimeouts } from '#replication/write-path.ts';
 import { credentialIdOf, type Principal } from '#security/auth/principal.ts';
@@ -73,7 +78,7 @@ export const write = async (
     recorder.record(caller.user, sql, 'writer', costs);
     // After a failed statement, the error of the request is only its consequence.
     if (error !== '' && !costs?.some(({ errors }) => errors > 0))
-      recorder.recordCommitFailure(error, 'SQLITE_ERROR');
+      recorder.recordCommitFailure(conditionOfOutcome(reply.outcome), 'SQLITE_ERROR');
   }
   const known = since === undefined ? reply : withLostResults(reply, sql);
   const outcome = resultOfProposal(known, request.kind !== 'load');
@@ -206,10 +211,9 @@ const resultOfProposal = (reply: WriteReply, needsResults = true): DataResult =>
   const { index, outcome } = accepted(reply);
   switch (outcome.kind) {
     case 'results':
-      return resultOf(outcome.json, index, outcome.error);
+      return resultOfOutcome(outcome, index);
     case 'repeated':
-      if (!outcome.lost || !needsResults)
-        return resultOf(outcome.json, outcome.index, outcome.error);
+      if (!outcome.lost || !needsResults) return resultOfOutcome(outcome, outcome.index);
       throw resultLost(
         `The write was already applied as entry ${outcome.index}; its results were not kept`,
       );
@@ -224,6 +228,14 @@ const resultOfProposal = (reply: WriteReply, needsResults = true): DataResult =>
     case 'conflict':
       throw resultLost('The write was applied, but its result cannot be read');
   }
+};
+
+const resultOfOutcome = (
+  outcome: Extract<Outcome, { error: string }>,
+  index: number,
+): DataResult => {
+  const result = resultOf(outcome.json, index, outcome.error);
+  return outcome.error === '' ? result : { ...result, condition: conditionOfOutcome(outcome) };
 };
 
 const resultLost = (message: string): CodedError =>

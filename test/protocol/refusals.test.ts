@@ -237,6 +237,8 @@ test('a reply with a status outside 100 to 599 is refused when read and cannot b
     microseconds: 0,
     warning: '',
     resultId: '',
+    condition: '',
+    reason: '',
   };
   for (const hex of ['', '0863', '08d804']) {
     assert.throws(() => decodeForwardReply(bytesOf(hex)), badRequest, hex);

@@ -190,6 +190,8 @@ test('a forwarded reply round-trips', async () => {
     microseconds: 7,
     warning: 'limit_unordered: w',
     resultId: `n1.2.${'a'.repeat(22)}`,
+    condition: 'foreign-key',
+    reason: 'a reason',
   };
   await assertRoundTrip(reply, encodeForwardReply, decodeForwardReply);
 });
@@ -253,6 +255,8 @@ test('a lone surrogate outside statements is replaced, and a number out of range
     microseconds: 0,
     warning: '',
     resultId: '',
+    condition: '',
+    reason: '',
   };
   assert.deepEqual(decodeForwardReply(encodeForwardReply(reply)), { ...reply, error: 'a\ufffd' });
   for (const wrong of [{ status: 200.5 }, { raftIndex: -1 }, { raftIndex: 2 ** 53 }]) {

@@ -184,7 +184,7 @@ test('a hijacked writer', async (t) => {
   );
 
   await t.test('IPC-02 cannot stop its node by reporting wrong settings', async () => {
-    const request = { code: 'config_invalid', message: 'forged', hint: '' };
+    const request = { code: 'config_invalid', message: 'forged', hint: '', isDamaged: false };
     const forged = forge(({ result }) =>
       has(result, 'marks') ? { method: 'failed', request } : undefined,
     );

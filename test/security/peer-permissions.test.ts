@@ -6,12 +6,7 @@ import { X509Certificate } from 'node:crypto';
 import { type TestContext, test } from 'node:test';
 import { nodeNameFrom } from '#base/identity/names.ts';
 import { ThrottledLog } from '#base/telemetry/throttled-log.ts';
-import {
-  Members,
-  type PeerRole,
-  recoveredMessage,
-  removedMessage,
-} from '#cluster/membership/members.ts';
+import { Members, type PeerRole } from '#cluster/membership/members.ts';
 import { Introductions } from '#cluster/peers/introductions.ts';
 import { PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { isolatedAfterMs, PeerGate } from '#cluster/peers/peer-gate.ts';
@@ -20,6 +15,8 @@ import { firstTermOf, isReachableTerm, termFloorAt } from '#config/data-director
 import { abilities } from '#protocol/abilities.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
 import { type MemberRecord, noClusterRecord } from '#protocol/member.ts';
+import { type PeerRefusal, refusalCodes } from '#protocol/peer-refusal.ts';
+import { removalWords } from '#protocol/previous-release.ts';
 import { logIndex, nodeId, term } from '#raft/types.ts';
 import { ClusterRecords } from '#replication/cluster-records.ts';
 import { encodeCall, encodeReply } from '#replication/transport/calls.ts';
@@ -345,12 +342,19 @@ for (const [role, peer] of Object.entries(peers)) {
     assert.equal(alarms.size, 0);
   });
 
-  for (const reason of [recoveredMessage(self.name), removedMessage(self.name)]) {
+  const refusals = refusalCodes.flatMap((code): PeerRefusal[] => [
+    { code, reason: `only the code ${code}` },
+    // As 2.0 does.
+    { reason: removalWords(code, self.name) },
+  ]);
+  for (const { reason, code } of refusals) {
     test(`PEER-02 ${role} says ${reason}`, async (t) => {
       const { exchange, dial, gate, alarms } = await openTarget(t);
-      await exchange(peer, {}, (link) => link.sendFrame(frameKind.refusal, encodeRefusal(reason)));
+      await exchange(peer, {}, (link) =>
+        link.sendFrame(frameKind.refusal, encodeRefusal(reason, code)),
+      );
       assert.equal(gate.removal.removed, false, 'ignored on a connection that the peer opened');
-      await dial(peer, { admit: () => ({ kind: 'refused', reason }) });
+      await dial(peer, { admit: () => ({ kind: 'refused', reason, code }) });
       assert.equal(gate.removal.removed, peer === voter);
       assert.equal(alarms.has('removed'), peer === voter);
       assert.doesNotMatch(alarms.get('removed') ?? '', /empty/);

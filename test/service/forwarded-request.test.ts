@@ -52,7 +52,7 @@ test('PEER-05 a message that the node has admitted as read-only cannot become a 
   }
 });
 
-test('replies travel as the texts that a node of 1.7 sends and expects', () => {
+test('replies travel as the texts that every release sends and expects', () => {
   const opened = { kind: 'opened', id: 'a', idleMs: 1, totalMs: 2, blockMs: 3 } as const;
   const openedText = '{"id":"a","idle_ms":1,"total_ms":2,"block_ms":3}';
   const ending = { ...resultOf(Buffer.from('{}\n')), hasEndedTransaction: true };

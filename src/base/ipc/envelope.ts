@@ -1,5 +1,5 @@
 // The two messages of a channel, around the arguments and results of its methods.
-import type { ErrorCode, ErrorDetails } from '#base/errors.ts';
+import { conditionFrom, type ErrorCode, type ErrorDetails } from '#base/errors.ts';
 
 export interface Call {
   /** Absent in a one-way message. */
@@ -24,10 +24,11 @@ const appliedValues: readonly unknown[] = [undefined, 'no', 'unknown', 'yes'];
 /** The receiver replaces an unknown code. */
 const isError = (value: unknown): boolean => {
   if (!isObject(value)) return false;
-  const { code, message, hint = '', applied, retryAfterSeconds = 0, ...others } = value;
+  const { code, message, hint = '', reason = '', applied, condition, retryAfterSeconds = 0, ...others } = value;
   return (
-    [code, message, hint].every((text) => typeof text === 'string') &&
+    [code, message, hint, reason].every((text) => typeof text === 'string') &&
     appliedValues.includes(applied) &&
+    conditionFrom(condition) === condition &&
     isCount(retryAfterSeconds) &&
     Object.keys(others).length === 0
   );

@@ -59,14 +59,18 @@ export interface JsonFile<Value> {
 
 const fileDepthMax = 8;
 
-/** Parses a file. A mismatch throws what `refusal` returns for a reason like `line 2: ...`. */
+/**
+ * Parses a file. A mismatch throws what `refusal` returns for a reason like `line 2: ...`, which it
+ * also gets without the line.
+ */
 export const parseJsonFile = <Schema extends TSchema>(
   schema: Schema,
   text: string,
-  refusal: (reason: string) => Error,
+  refusal: (reason: string, withoutLine: string) => Error,
 ): JsonFile<Static<Schema>> => {
+  const fault = (line: number, reason: string): Error => refusal(`line ${line}: ${reason}`, reason);
   const syntax = checkStrictJson(text, fileDepthMax);
-  if (syntax.kind === 'fault') throw refusal(`line ${syntax.line}: ${syntax.reason}`);
+  if (syntax.kind === 'fault') throw fault(syntax.line, syntax.reason);
   const lineOf = (...path: readonly (string | number)[]): number =>
     path.reduce<Outline>((outer, key) => outer.children?.get(String(key)) ?? outer, syntax.outline)
       .line;
@@ -74,7 +78,7 @@ export const parseJsonFile = <Schema extends TSchema>(
   if (matches(schema, value)) return { value, lineOf };
   const [error] = ajv.errors ?? [];
   invariant(error !== undefined, 'Ajv reports an error for each mismatch');
-  throw refusal(`line ${lineOf(...pathOf(error))}: ${explainMismatch(error)}`);
+  throw fault(lineOf(...pathOf(error)), explainMismatch(error));
 };
 
 /** The keys and indexes that lead to the wrong, unknown or missing field. */

@@ -187,6 +187,7 @@ const responseError = (status: number, text: string): CodedError => {
     code,
     message === '' ? `the server responded with status ${status}` : message,
     {
+      ...(parsed.code === 'STREAM_EXPIRED' && { condition: 'stream-expired' }),
       ...(typeof parsed.hint === 'string' ? { hint: parsed.hint } : {}),
       ...(parsed.applied === 'no' || parsed.applied === 'unknown'
         ? { applied: parsed.applied }

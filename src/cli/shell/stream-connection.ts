@@ -177,9 +177,10 @@ export class StreamConnection implements ShellConnection {
       if (!isTransactional || !(error instanceof CodedError)) throw error;
       await this.#abandon();
       const hint = `The transaction was rolled back. ${untilRollback}`;
-      const message = error.message.startsWith('STREAM_EXPIRED')
-        ? 'the transaction was idle for too long, or the leader has changed'
-        : error.message;
+      const message =
+        error.details.condition === 'stream-expired'
+          ? 'the transaction was idle for too long, or the leader has changed'
+          : error.message;
       throw new CodedError(error.code, message, { hint, cause: error });
     }
     const result = resultFrom(response);

@@ -25,9 +25,8 @@ import {
   decide,
   initialMemberOf,
   isReleased,
-  lostCreatorAdvice,
-  obstacleText,
   otherNodesOf,
+  reportObstacle,
   type View,
 } from './initial-configuration.ts';
 import { type InitialMember, type Introduction, ownInitialMember } from './introduction.ts';
@@ -149,7 +148,7 @@ export class Bootstrap {
             this.#objection ??
             (await this.#collectCommitments(decision.initialMembers, decision.digest));
           if (reason === undefined) return this.#create(decision.initialMembers);
-          this.#logWaiting(reason);
+          this.#logWaiting(reason, this.#objection !== undefined);
           break;
         }
         case 'agree':
@@ -158,7 +157,7 @@ export class Bootstrap {
           );
           break;
         case 'wait':
-          this.#logWaiting(decision.reason);
+          this.#logWaiting(decision.reason, decision.needsOperator);
           break;
       }
       await new Promise((resolve) => setTimeout(resolve, roundIntervalMs));
@@ -240,7 +239,7 @@ export class Bootstrap {
       expect: this.#view.expect,
       startsFromBackup: this.#view.startsFromBackup,
       seen: [this.#self, ...otherNodesOf(this.#view).map(initialMemberOf)],
-      obstacle: obstacleText({ ...this.#view, commitment: this.#commitment }, this.#objection),
+      ...reportObstacle({ ...this.#view, commitment: this.#commitment }, this.#objection),
       commitment: this.#commitment?.proposal ?? '',
       proposal: this.#proposal,
       commitRequest,
@@ -322,14 +321,12 @@ export class Bootstrap {
     return members;
   }
 
-  #logWaiting(reason: string): void {
+  #logWaiting(reason: string, needsOperator = false): void {
     this.#options.onWaiting(reason);
     const nowMs = this.#options.effects.clock.monotonicMs();
     if (reason === this.#lastReason && nowMs - this.#lastLoggedMs < logRepeatMs) return;
     this.#lastReason = reason;
     this.#lastLoggedMs = nowMs;
-    const level =
-      reason === this.#objection || reason.includes(lostCreatorAdvice) ? 'error' : 'info';
-    this.#options.log[level]({ reason }, 'no cluster yet');
+    this.#options.log[needsOperator ? 'error' : 'info']({ reason }, 'no cluster yet');
   }
 }

@@ -3,7 +3,12 @@
 // responded, and each node must have durably committed to the same configuration. The node with the
 // smallest name then creates the cluster. No I/O.
 import { isNodeName } from '#base/identity/names.ts';
-import { configurationDigest, formatMemberArgument, type InitialMember } from './introduction.ts';
+import {
+  configurationDigest,
+  formatMemberArgument,
+  type InitialMember,
+  type Introduction,
+} from './introduction.ts';
 import type { Contact, LocatedContact } from './introduction-exchange.ts';
 
 /** A node's persisted commitment to one initial configuration. */
@@ -28,7 +33,8 @@ export interface View {
 }
 
 export type Decision =
-  | { readonly kind: 'wait'; readonly reason: string }
+  /** `needsOperator`: the reason lasts until the operator acts. */
+  | { readonly kind: 'wait'; readonly reason: string; readonly needsOperator?: true }
   /** Waiting will not help. */
   | { readonly kind: 'refuse'; readonly reason: string; readonly hint: string }
   /** The cluster exists and this node is a member. It trusts `seeds` until it has the record. */
@@ -42,10 +48,13 @@ export type Decision =
   /** All nodes agree. Another node creates the cluster. */
   | { readonly kind: 'agree'; readonly creator: InitialMember; readonly digest: string };
 
-/** A reason that has this, also one of another node, lasts until the operator acts. */
 export const lostCreatorAdvice = 'see "If the first node is lost" in docs/guides/restoring.md';
 
-const wait = (reason: string): Decision => ({ kind: 'wait', reason });
+const wait = (reason: string, needsOperator = false): Decision => ({
+  kind: 'wait',
+  reason,
+  ...(needsOperator && { needsOperator }),
+});
 const refuse = (reason: string, hint: string): Decision => ({ kind: 'refuse', reason, hint });
 
 /** The other nodes, deduplicated because a node may respond at several addresses. */
@@ -82,13 +91,15 @@ const findObstacle = (view: View): Decision | undefined => {
   );
 };
 
-/** The obstacle as reported to other nodes, or empty if there is none. */
-export const obstacleText = (view: View, otherwise = ''): string => {
-  const obstacle = findObstacle(view);
-  return (obstacle !== undefined && 'reason' in obstacle ? obstacle.reason : otherwise).slice(
-    0,
-    400,
-  );
+/** What other nodes are told. `obstacle` is empty if there is none. */
+export const reportObstacle = (
+  view: View,
+  otherwise = '',
+): Pick<Introduction, 'obstacle' | 'needsOperator'> => {
+  const found = findObstacle(view);
+  const reason = found !== undefined && 'reason' in found ? found.reason : otherwise;
+  const needsOperator = found?.kind === 'wait' && found.needsOperator === true;
+  return { obstacle: reason.slice(0, 400), needsOperator };
 };
 
 const checkDuplicateNames = (
@@ -208,6 +219,7 @@ const checkOwnCommitment = (
   if (creator !== undefined && creator.introduction.storeId !== commitment.creatorStoreId)
     return wait(
       `${creator.name} has lost its data since it began the cluster; ${lostCreatorAdvice}`,
+      true,
     );
   return wait(
     `this node committed to a different initial configuration from ${commitment.creator}; start ${commitment.creator} or empty this node's data directory`,
@@ -228,8 +240,10 @@ const checkAgreement = (view: View, others: readonly LocatedContact[]): Decision
     return wait(`${different.name} has found different nodes than ${self.name} so far`);
   }
   const blocked = others.find(({ introduction }) => introduction.obstacle !== '');
-  if (blocked !== undefined)
-    return wait(`${blocked.name} is waiting: ${blocked.introduction.obstacle}`);
+  if (blocked !== undefined) {
+    const { obstacle, needsOperator } = blocked.introduction;
+    return wait(`${blocked.name} is waiting: ${obstacle}`, needsOperator);
+  }
   const committedElsewhere = others.find(
     ({ introduction }) => introduction.commitment !== '' && introduction.commitment !== digest,
   );

@@ -58,6 +58,8 @@ const introductionMessage = Type.Object({
   seen: Type.Immutable(Type.Array(initialMember, { maxItems: listedNodesMax })),
   /** Why the sender cannot bootstrap, or empty. */
   obstacle: printable,
+  /** Whether that lasts until the operator acts. */
+  needsOperator: Type.Optional(Type.Boolean()),
   /** Digest of the configuration that the sender has committed to, or empty. */
   commitment: printable,
   /** Digest of the configuration that the sender is proposing, or empty. */

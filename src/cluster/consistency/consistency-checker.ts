@@ -3,7 +3,7 @@
 // this module: at worst it stops reads, lowers a rank or asks for the leader's snapshot.
 
 import { Buffer } from 'node:buffer';
-import { CodedError } from '#base/errors.ts';
+import { CodedError, conditionOf } from '#base/errors.ts';
 import type { NodeName } from '#base/identity/names.ts';
 import type { NodeEffects } from '#base/io/effects.ts';
 import { withTimeout } from '#base/io/timers.ts';
@@ -12,7 +12,6 @@ import type { Logger } from '#base/telemetry/logger.ts';
 import type { Ranking } from '#cluster/leadership/ranking.ts';
 import { type Members, votingNames } from '#cluster/membership/members.ts';
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
-import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import type { OpenWriter } from '#db/workers/writer/writer-main.ts';
 import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import type { AppliedBatch } from '#db/writer/writer.ts';
@@ -58,7 +57,7 @@ export interface ConsistencyCheckerOptions {
   readonly ranking: Ranking;
   readonly supervisor: Pick<WriterSupervisor, 'current'>;
   /** The storage fault that prevents applying entries, or empty. */
-  readonly diskError: () => string;
+  readonly diskError: () => CodedError | undefined;
   readonly alarms: Alarms;
   readonly effects: NodeEffects;
   readonly log: Logger;
@@ -177,7 +176,7 @@ export class ConsistencyChecker {
     feed.on('blocked', () => this.#blockedApply.tick(feed.blocked));
     feed.on('lost', (failure) => {
       // The write that found the damage is not in the log, so no entry will stall on it.
-      if (indicatesCorruption(failure?.message ?? '')) this.onDatabaseDamaged('');
+      if (conditionOf(failure) === 'damage') this.onDatabaseDamaged('');
     });
     driver.addAnnotator((message) => this.#withNote(message));
     driver.on('received', (messages) => this.#collectNotes(messages));
@@ -210,7 +209,7 @@ export class ConsistencyChecker {
    */
   get isStalledForGood(): boolean {
     const { feed, diskError } = this.#options;
-    if (!this.#stall.isStalled || diskError() !== '') return false;
+    if (!this.#stall.isStalled || diskError() !== undefined) return false;
     return this.#voters.every((name) => (this.appliedIndexOf(name) ?? 0) <= feed.appliedIndex);
   }
 

@@ -8,7 +8,7 @@ import type { Logger } from '#base/telemetry/logger.ts';
 import type { Members } from '#cluster/membership/members.ts';
 import { votingNames } from '#cluster/membership/members.ts';
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
-import { indicatesCorruption } from '#db/sqlite/damage.ts';
+import { isDamagedFromWords } from '#protocol/previous-release.ts';
 import type { Raft } from '#raft/raft.ts';
 import { nodeId } from '#raft/types.ts';
 import type { RaftDriver } from '#replication/raft-driver.ts';
@@ -205,7 +205,9 @@ export class ContentCheck {
     const reply = await calls.tryCall(name, peerCalls.collectCheck, id, hashMsMax);
     if (reply?.unverifiedContent !== undefined)
       return { ...reply, content: reply.unverifiedContent, reason: '', verified: false };
-    return { ...(reply ?? { reason: 'it did not respond' }), verified: !isUnverified(name) };
+    const verified = !isUnverified(name);
+    if (!reply) return { reason: 'it did not respond', verified };
+    return { ...reply, isDamaged: reply.isDamaged ?? isDamagedFromWords(reply.reason), verified };
   }
 }
 
@@ -216,8 +218,7 @@ const findingsOf = (hashes: ReadonlyMap<string, HashResult>, index: number) => {
     const content = hashes.get(name)?.content;
     return content?.appliedIndex === index ? content : undefined;
   };
-  const isUnreadable = (name: string): boolean =>
-    indicatesCorruption(hashes.get(name)?.reason ?? '');
+  const isUnreadable = (name: string): boolean => hashes.get(name)?.isDamaged === true;
   const damageOf = (name: string) => contentOf(name) && hashes.get(name)?.damagedTables;
   // SQL can leave an index stale on all replicas, so only what another replica lacks is a fault.
   const hasMoreDamage = (name: string, other: string): boolean =>

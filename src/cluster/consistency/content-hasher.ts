@@ -2,7 +2,7 @@
 // entry, apply pauses until the reader has opened a read transaction, then continues while it
 // hashes. Afterwards the reader compares each table with its indexes.
 
-import { messageOf } from '#base/errors.ts';
+import { type Condition, conditionOf, messageOf } from '#base/errors.ts';
 import type { FileSystem } from '#base/io/file-system.ts';
 import { withTimeout } from '#base/io/timers.ts';
 import type { ContentHash } from '#db/reader/reply-schemas.ts';
@@ -24,6 +24,8 @@ import {
 export interface HashResult {
   readonly content?: ContentHash;
   readonly reason: string;
+  /** It has no `content` because its database file is corrupt. */
+  readonly isDamaged?: boolean;
   /** The tables that do not match their indexes. Absent if that was not checked. */
   readonly damagedTables?: readonly string[];
   /** False if it has no vote; see verifier.ts. */
@@ -42,7 +44,10 @@ interface Check {
   hashed?: HashResult;
 }
 
-const failure = (reason: string): HashResult => ({ reason });
+const failure = (reason: string, condition?: Condition): HashResult => ({
+  reason,
+  isDamaged: condition === 'damage',
+});
 
 /** Resolves to nothing if the check fails or takes too long, because the hash is still of use. */
 const checkIndexes = async (
@@ -86,7 +91,7 @@ export class ContentHasher {
     };
     const reader = startReaderProcess(this.#readerOptions, {
       onReady: () => ready.resolve(true),
-      onFailed: (reason) => finish(failure(reason)),
+      onFailed: (reason, condition) => finish(failure(reason, condition)),
       onExit: () => finish(failure('the reader exited')),
     });
     const timer = setTimeout(
@@ -138,7 +143,7 @@ export class ContentHasher {
         content.appliedIndex === index
           ? { content, reason: '' }
           : failure('the reader saw a different log index'),
-      (error: unknown) => failure(messageOf(error)),
+      (error: unknown) => failure(messageOf(error), conditionOf(error)),
     );
     void hashing.then(async (result) => {
       resumeApply();

@@ -6,10 +6,11 @@
 // has a different one (after `stockade recover --neutralize`). For a leader, see
 // cluster/leadership/ranking.ts.
 
+import { type CodedError, conditionOf } from '#base/errors.ts';
 import { StallCounter } from '#base/io/stall-counter.ts';
 import type { Alarms } from '#base/telemetry/alarms.ts';
 import { digestEntriesMax, type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
-import { damageAdvice, indicatesCorruption } from '#db/sqlite/damage.ts';
+import { damageAdvice } from '#db/sqlite/damage.ts';
 import type { Raft } from '#raft/raft.ts';
 import { logIndex } from '#raft/types.ts';
 import type { ApplyFeed, StuckEntries } from '#replication/apply-feed.ts';
@@ -31,7 +32,7 @@ export interface StallDetectorOptions {
   readonly quarantine: Quarantine;
   readonly alarms: Alarms;
   /** The storage fault that prevents applying entries, or empty. */
-  readonly diskError: () => string;
+  readonly diskError: () => CodedError | undefined;
 }
 
 /** A follower abandons an entry after this long, or this multiple of the leader's CPU time. */
@@ -87,7 +88,7 @@ export class StallDetector {
   get isStalled(): boolean {
     const { feed, writer, diskError } = this.#options;
     if (this.#nextEntry.ticks < ticksMin || feed.stalledMs < stallMs) return false;
-    if (writer.stalledTicks * tickMs >= stallMs || diskError() !== '') return true;
+    if (writer.stalledTicks * tickMs >= stallMs || diskError() !== undefined) return true;
     return feed.overdueMs >= stallMs && writer.cpuMs >= feed.allowedMs + extraCpuMs;
   }
 
@@ -107,11 +108,11 @@ export class StallDetector {
 
   #alarmMessage({ from, through, suspects }: StuckEntries): string {
     const diskError = this.#options.diskError();
-    if (indicatesCorruption(diskError)) {
-      return `the database of this node is damaged: ${diskError}; it still takes part in consensus, and will install a snapshot from a leader that has applied the entry; ${damageAdvice}`;
+    if (diskError?.details.condition === 'damage') {
+      return `the database of this node is damaged: ${diskError.message}; it still takes part in consensus, and will install a snapshot from a leader that has applied the entry; ${damageAdvice}`;
     }
-    if (diskError !== '') {
-      return `this machine cannot write its database: ${diskError}; this node still takes part in consensus, but serves no requests until a retry succeeds; check its disk`;
+    if (diskError !== undefined) {
+      return `this machine cannot write its database: ${diskError.message}; this node still takes part in consensus, but serves no requests until a retry succeeds; check its disk`;
     }
     const [first, ...others] = suspects;
     const entries =
@@ -141,7 +142,7 @@ export class StallDetector {
         mismatch.index,
       );
     } else if (
-      indicatesCorruption(this.#options.diskError()) &&
+      conditionOf(this.#options.diskError()) === 'damage' &&
       (leaderReply?.appliedIndex ?? 0) >= through
     ) {
       quarantine.begin('its database is damaged', from);
@@ -157,7 +158,8 @@ export class StallDetector {
   get #shouldGiveUp(): boolean {
     const { feed, quarantine, diskError } = this.#options;
     const { stalledMs, leaderCpuMs } = feed;
-    if (leaderCpuMs === undefined || diskError() !== '' || !quarantine.mayRepair) return false;
+    if (leaderCpuMs === undefined || diskError() !== undefined || !quarantine.mayRepair)
+      return false;
     return stalledMs > Math.max(giveUpMsMin, giveUpFactor * leaderCpuMs);
   }
 }

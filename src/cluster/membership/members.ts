@@ -1,9 +1,12 @@
 // This node's view of the members: the replicated records and the addresses that peers advertise.
 // Decides whether a peer with a valid certificate may connect.
+
 import { EventEmitter } from 'node:events';
 import { type NodeName, nodeNameFrom } from '#base/identity/names.ts';
 import { epochOf, isRecoveryTerm } from '#config/data-directory/epoch.ts';
 import type { ClusterRecord, MemberRecord, TombstoneRecord } from '#protocol/member.ts';
+import type { RefusalCode } from '#protocol/peer-refusal.ts';
+import { removalWords } from '#protocol/previous-release.ts';
 import type { Membership } from '#raft/membership.ts';
 import type { Entry, LogIndex } from '#raft/types.ts';
 import { ClusterRecords, type LoggedRecord } from '#replication/cluster-records.ts';
@@ -17,14 +20,6 @@ import { deniesMember, isNameDenied } from './denied-members.ts';
  * still catching up, because the leader promotes it without asking the operator again.
  */
 export type PeerRole = 'removed' | 'non-member' | 'read-replica' | 'voter';
-
-/** The start of the refusal sent to a removed node. removal-notice.ts matches it. */
-export const removedMessage = (name: NodeName): string =>
-  `removed_from_cluster: ${name} was removed from this cluster`;
-
-/** The start of the refusal sent to a node that a recovery excluded. */
-export const recoveredMessage = (name: NodeName): string =>
-  `recovered_without: this cluster was recovered without ${name}`;
 
 /** Why a node is not a member. Programs decide by `code`, and `reason` is for people. */
 export interface MemberRefusal {
@@ -241,8 +236,11 @@ export class Members extends EventEmitter<MemberEvents> {
   admit(peer: PeerIdentity): Admission {
     const denial = this.denial(peer);
     if (denial !== undefined) return { kind: 'refused', reason: denial };
-    const reason = this.#identityProblem(peer)?.reason;
-    if (reason !== undefined) return { kind: 'refused', reason };
+    const problem = this.#identityProblem(peer);
+    if (problem !== undefined) {
+      const { code, reason } = problem;
+      return { kind: 'refused', reason, ...(code === 'removed' && { code: this.#removalCode }) };
+    }
     if (this.#findRecord(peer.name) !== undefined) {
       const { name, storeId, keyPin, serial, issuer } = peer;
       this.#admittedStoreIds.set(peer, storeId);
@@ -258,13 +256,17 @@ export class Members extends EventEmitter<MemberEvents> {
     return { code: 'not_admitted', reason: `${node.name} is not in the cluster record` };
   }
 
+  get #removalCode(): RefusalCode {
+    return epochOf(this.#term()) > 0 ? 'recovered_without' : 'removed_from_cluster';
+  }
+
   #identityProblem(peer: PeerKey & Pick<PeerIdentity, 'storeId'>): MemberRefusal | undefined {
     const { name, keyPin, storeId } = peer;
     const removed = this.#tombstones.some(
       (tombstone) => tombstone.storeId === storeId || tombstone.keyPin === keyPin,
     );
     if (removed) {
-      const fact = epochOf(this.#term()) > 0 ? recoveredMessage(name) : removedMessage(name);
+      const fact = removalWords(this.#removalCode, name);
       const reason = `${fact}; to bring the machine back, join again with an empty directory`;
       return { code: 'removed', reason };
     }

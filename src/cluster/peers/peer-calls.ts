@@ -208,6 +208,8 @@ export const peerCalls = {
     Type.Object({
       content: Type.Optional(contentHash),
       unverifiedContent: Type.Optional(contentHash),
+      /** It has no hash because its database file is corrupt. */
+      isDamaged: Type.Optional(Type.Boolean()),
       /** Absent if its indexes were not checked. */
       damagedTables: Type.Optional(list(text(10_000), 100)),
       reason,

@@ -9,6 +9,7 @@ import { version } from '#base/version.ts';
 import type { Members, PeerRole } from '#cluster/membership/members.ts';
 import { isReachableTerm } from '#config/data-directory/epoch.ts';
 import { oldestPeer } from '#protocol/abilities.ts';
+import type { RefusalCode } from '#protocol/peer-refusal.ts';
 import type { Raft } from '#raft/raft.ts';
 import { nodeId } from '#raft/types.ts';
 import type { FrameName, PeerMessage } from '#replication/transport/frame-kind.ts';
@@ -70,7 +71,7 @@ export class PeerGate implements PeerPolicy {
   constructor(options: PeerGateOptions) {
     this.#options = options;
     this.#startedMs = options.clock.monotonicMs();
-    this.removal = new RemovalNotices(options.self, () => options.members.otherVoters.length);
+    this.removal = new RemovalNotices(() => options.members.otherVoters.length);
   }
 
   /** Checks a handshake and uses its fields. Runs again for open connections when roles change. */
@@ -140,12 +141,12 @@ export class PeerGate implements PeerPolicy {
     return raft.softState.leader === nodeId(name) || members.otherVoters.includes(name);
   }
 
-  onDialRefused(peer: PeerKey, reason: string): void {
+  onDialRefused(peer: PeerKey, code: RefusalCode): void {
     const { members, transport } = this.#options;
     if (!peerPermissions.claims.removal.includes(members.roleOf(peer))) return;
     // A voter that has really removed this node keeps no connection to it.
     if (transport().isUp(peer.name)) return;
-    this.removal.refused(peer.name, reason);
+    this.removal.refused(peer.name, code);
     this.updateAlarms();
   }
 

@@ -3,17 +3,15 @@
 // because it may be the only survivor, and the excluded nodes must not form a second cluster.
 
 import type { NodeName } from '#base/identity/names.ts';
-import { recoveredMessage, removedMessage } from '#cluster/membership/members.ts';
+import type { RefusalCode } from '#protocol/peer-refusal.ts';
 
 export class RemovalNotices {
-  readonly #self: NodeName;
   readonly #otherVoterCount: () => number;
   readonly #removedBy = new Set<NodeName>();
   readonly #recoveredBy = new Set<NodeName>();
 
   /** @param otherVoterCount how many voters this node knows besides itself */
-  constructor(self: NodeName, otherVoterCount: () => number) {
-    this.#self = self;
+  constructor(otherVoterCount: () => number) {
     this.#otherVoterCount = otherVoterCount;
   }
 
@@ -40,10 +38,8 @@ export class RemovalNotices {
   }
 
   /** A voter refused a connection from this node. */
-  refused(voter: NodeName, reason: string): void {
-    const [prefix] = reason.split(';');
-    if (prefix === removedMessage(this.#self)) this.#removedBy.add(voter);
-    if (prefix === recoveredMessage(this.#self)) this.#recoveredBy.add(voter);
+  refused(voter: NodeName, code: RefusalCode): void {
+    (code === 'recovered_without' ? this.#recoveredBy : this.#removedBy).add(voter);
   }
 
   accepted(voter: NodeName): void {

@@ -6,7 +6,7 @@
 // the log has discarded the entries after it, because its recipient would only need the next one.
 
 import { rightsOf } from '#base/confinement/rights.ts';
-import { messageOf } from '#base/errors.ts';
+import { conditionOf, messageOf } from '#base/errors.ts';
 import { type NodeName, nodeNameFrom } from '#base/identity/names.ts';
 import { watchProgress } from '#base/io/hang-detection.ts';
 import { backoffMs } from '#base/io/timers.ts';
@@ -15,7 +15,6 @@ import type { Alarms } from '#base/telemetry/alarms.ts';
 import type { Logger } from '#base/telemetry/logger.ts';
 import { type PeerCalls, peerCalls } from '#cluster/peers/peer-calls.ts';
 import { type SnapshotOffer, snapshotVersions } from '#db/snapshot/snapshot-file.ts';
-import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import type { Raft } from '#raft/raft.ts';
 import { logIndex, nodeId } from '#raft/types.ts';
 import type { ConfigurationStore } from '#replication/configuration-store.ts';
@@ -44,7 +43,7 @@ const alarmDurationMs = 10 * 60_000;
 /** A created snapshot is readable for as long as its process lives. */
 type CreateResult =
   | { readonly kind: 'created'; readonly offer: SnapshotOffer }
-  | { readonly kind: 'failed'; readonly reason: string };
+  | { readonly kind: 'failed'; readonly reason: string; readonly isDamaged?: boolean };
 
 export interface SnapshotSenderOptions {
   readonly self: string;
@@ -217,7 +216,7 @@ export class SnapshotSender {
     // The receiver treats the sender as the leader of this term.
     const { role, term: senderTerm } = this.#options.raft.softState;
     const format = created.kind === 'created' ? this.#formatAt(created.offer.index) : undefined;
-    if (created.kind === 'failed' && indicatesCorruption(created.reason))
+    if (created.kind === 'failed' && created.isDamaged === true)
       this.#options.checker.onDatabaseDamaged(to);
     if (created.kind === 'failed') fail(created.reason);
     else if (this.#stopped) fail('this node is stopping');
@@ -358,7 +357,11 @@ export class SnapshotSource {
       this.#log.info({ ...offer, readMs: Math.round(readMs) }, 'snapshot created');
       return { kind: 'created', offer };
     } catch (error) {
-      return { kind: 'failed', reason: messageOf(error) };
+      return {
+        kind: 'failed',
+        reason: messageOf(error),
+        isDamaged: conditionOf(error) === 'damage',
+      };
     } finally {
       stopWatching();
     }

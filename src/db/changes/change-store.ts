@@ -11,7 +11,7 @@ import {
   openEngine,
   sqlErrorFrom,
 } from '#db/sqlite/connection.ts';
-import { indicatesCorruption } from '#db/sqlite/damage.ts';
+import { conditionOfCode } from '#db/sqlite/damage.ts';
 import { ensureDirectory, fileBytes, syncFile } from '#db/storage/database-files.ts';
 import type { WalPosition } from '#db/storage/wal-tail.ts';
 import { resyncWal } from '#db/storage/write-ahead-log.ts';
@@ -45,7 +45,7 @@ const namingDamage = <Result>(path: string, work: () => Result): Result => {
     return work();
   } catch (thrown) {
     const error = sqlErrorFrom(thrown);
-    if (error === undefined || !indicatesCorruption(`(${error.code})`)) throw thrown;
+    if (error === undefined || conditionOfCode(error.code) !== 'damage') throw thrown;
     throw new CodedError('storage_failed', `${path} is damaged: ${error.message}`, {
       hint: `It holds only captured changes. Stop the node, remove ${dirname(path)}, and start it again. Consumers that still need those changes from this node get a gap.`,
     });

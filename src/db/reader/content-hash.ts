@@ -8,6 +8,7 @@ import { foldCase, quoteName } from '#db/sql/names.ts';
 import { isInternalName } from '#db/sql/statement-class.ts';
 import { nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 import { type Engine, noBindings, type SqlValue, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { conditionOfCode } from '#db/sqlite/damage.ts';
 import { ignoreStatementError } from '#db/sqlite/machine-errors.ts';
 import {
   columnsOf,
@@ -202,6 +203,7 @@ export const hashContent = (engine: Engine, withStatistics = true): Content => {
     if (error === undefined) throw thrown;
     throw new CodedError('storage_failed', `reading failed: ${error.message} (${error.code})`, {
       hint: 'check the disk',
+      condition: conditionOfCode(error.code),
       cause: thrown,
     });
   }

@@ -1,8 +1,9 @@
 // Recognises database corruption. The node process imports this, so it must not load SQLite.
+import type { Condition } from '#base/errors.ts';
 
-/** Whether a message contains SQLite's code for a corrupt or truncated file. */
-export const indicatesCorruption = (message: string): boolean =>
-  /\(SQLITE_(?:CORRUPT|NOTADB|IOERR_SHORT_READ)\)/.test(message);
+/** `damage` for SQLite's extended codes of a corrupt or truncated file. */
+export const conditionOfCode = (sqliteCode: string): Condition | undefined =>
+  /^SQLITE_(?:CORRUPT|NOTADB|IOERR_SHORT_READ)$/.test(sqliteCode) ? 'damage' : undefined;
 
 /** The warning of a load that has rebuilt the indexes of these tables. It fits an HTTP header. */
 export const describeRebuiltIndexes = (tables: readonly string[]): string => {

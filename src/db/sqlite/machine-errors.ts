@@ -3,7 +3,7 @@
 import { CodedError } from '#base/errors.ts';
 import { isDiskFull } from '#base/io/file-system.ts';
 import { type SqlError, sqlErrorFrom } from './connection.ts';
-import { damageAdvice, indicatesCorruption } from './damage.ts';
+import { conditionOfCode, damageAdvice } from './damage.ts';
 
 const machineCodes = [
   'FULL',
@@ -50,7 +50,7 @@ export class MachineError extends Error {
 }
 
 const adviceFor = ({ code }: SqlError): string =>
-  indicatesCorruption(`(${code})`)
+  conditionOfCode(code) === 'damage'
     ? damageAdvice
     : 'check that the disk is healthy and not read-only, then restart';
 
@@ -60,7 +60,11 @@ export const machineFault = (action: string, cause: SqlError): CodedError => {
   return new CodedError(
     isFull ? 'disk_full' : 'storage_failed',
     `${action}: ${cause.message} (${cause.code})`,
-    { hint: isFull ? 'free some disk space, then restart' : adviceFor(cause), cause },
+    {
+      hint: isFull ? 'free some disk space, then restart' : adviceFor(cause),
+      condition: conditionOfCode(cause.code),
+      cause,
+    },
   );
 };
 

@@ -13,7 +13,7 @@ import {
 } from '#base/limits.ts';
 import type { Engine, EngineStatement, SqlValue } from '#db/sqlite/connection.ts';
 import { type Command, purgeKeyPrefix } from '#protocol/command.ts';
-import { type Outcome, repeatedRollbackError } from '#protocol/outcome.ts';
+import type { Outcome } from '#protocol/outcome.ts';
 import type { StoredOutcome } from '#protocol/proposal.ts';
 
 /** Creates the tables, within a transaction. */
@@ -91,7 +91,8 @@ export const storedOutcomeOf = (command: Command, error: string, results: string
 const errorWithoutResults: Readonly<Record<string, string>> = {
   succeeded: '',
   failed: 'a statement failed when the request was first sent; others may have been applied',
-  'rolled-back': repeatedRollbackError,
+  // A peer may read this wording: see protocol/previous-release.ts.
+  'rolled-back': 'the request failed when it was first sent; nothing was applied',
 } satisfies Record<RequestStatus, string>;
 
 /** Only these rows have a client's key, and the digest of its request. */
@@ -309,4 +310,5 @@ const repeatedOutcome = ([entry, status, error, results]: readonly SqlValue[]): 
   error: results === null ? (errorWithoutResults[String(status)] ?? '') : String(error),
   json: Buffer.from(String(results ?? '')),
   lost: results === null && status === 'succeeded',
+  ...(results === null && status === 'rolled-back' && { wasRolledBack: true }),
 });

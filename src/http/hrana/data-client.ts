@@ -9,7 +9,7 @@ import { callerOf } from '#http/plugins/auth.ts';
 import type { Holder } from '#protocol/forward.ts';
 import { renderBits } from '#protocol/outcome.ts';
 import { sqlFailureCodeOf } from '#protocol/statement-cost.ts';
-import { refused, type WriteRefusal, withoutDoubt } from '#protocol/write-request.ts';
+import { refused, type WriteRefusal } from '#protocol/write-request.ts';
 import { libsqlFreshnessMs } from '#security/auth/user-limits.ts';
 import type { Caller, ClientConnection } from '#service/caller.ts';
 import {
@@ -247,14 +247,15 @@ export class DataClient {
         return reply;
       },
       (error: CodedError) => {
-        const message = fullMessageOf(error);
+        const { code, details } = error;
+        // The doubt could contradict what the stream adds. Whether a step of a transaction ran may
+        // be unknown, while it is certain that nothing was committed.
+        const message = details.reason ?? fullMessageOf(error);
         // A message can quote long names, and stays in memory until the response is sent. Unless it
         // is charged like a result, a batch of failing statements could exceed the memory budget.
         const kept = this.reserve(message.length) ? message : message.slice(0, smallResultLength);
-        // The doubt could contradict what the stream adds. Whether a step of a transaction ran may
-        // be unknown, while it is certain that nothing was committed.
-        const { code, details } = error;
-        const refusal = { ...refused(code, withoutDoubt(kept)), applied: details.applied ?? 'no' };
+        const { applied = 'no', condition } = details;
+        const refusal = { ...refused(code, kept), applied, ...(condition && { condition }) };
         this.attempt?.note(request, refusal);
         return refusal;
       },

@@ -15,7 +15,6 @@ import { firstStepBytesMax } from '#base/limits.ts';
 import { findUnsetCounter, mayCallCounters, type UnsetCounter } from '#db/sql/counter-calls.ts';
 import type { Concurrency, Sql } from '#protocol/command.ts';
 import type { BatonClaim } from '#protocol/forward.ts';
-import { foreignKeyMessage, isForeignKeyFailure } from '#protocol/outcome.ts';
 import { refused, type WriteRefusal } from '#protocol/write-request.ts';
 import { isDenial, isUnauthorizedSql } from '#service/caller.ts';
 import type { DataResult, Opened, RestOfResult, SqlRequest } from '#service/data-request.ts';
@@ -536,8 +535,8 @@ export class Stream {
       reply.rest.close();
       return tooLarge;
     }
-    const { error } = reply;
-    if (error === foreignKeyMessage) return foreignKeyViolation;
+    const { error, condition } = reply;
+    if (condition === 'foreign-key') return foreignKeyViolation;
     return andThen(outputsOf(this.#client, reply, true), (outputs) => {
       const results = outputs.slice(pragmaCount);
       return andThen(
@@ -647,7 +646,7 @@ export class Stream {
     if (reply.kind === 'refused') {
       await this.checkBaton();
       const failure = this.abort(transactionLost(reply));
-      return isForeignKeyFailure(reply.message) ? foreignKeyViolation : failure;
+      return reply.condition === 'foreign-key' ? foreignKeyViolation : failure;
     }
     this.#endTransaction();
     return emptyOutput;

@@ -5,7 +5,6 @@ import { parseJsonSliced } from '#base/json/sliced-json.ts';
 import type { Sliced } from '#base/sliced.ts';
 import { errorResponseFrom } from '#http/error-response.ts';
 import { queueRetryMsMax, queueUnknownOutcomeMsMax } from '#http/limits.ts';
-import { repeatedRollbackError } from '#protocol/outcome.ts';
 import type { DataResult } from '#service/data-request.ts';
 import type { QueueFault } from './queued-write.ts';
 
@@ -64,7 +63,7 @@ export const isStatementError = ({ code, applied }: QueueFault): boolean =>
 
 /** Interprets a result. In a transaction, any failure means that nothing was applied. */
 export function* batchOutcomeFrom(
-  { json, error, raftIndex }: DataResult,
+  { json, error, condition, raftIndex }: DataResult,
   transaction: boolean,
 ): Sliced<BatchOutcome> {
   const faults = yield* parseStatementErrors(json);
@@ -72,7 +71,7 @@ export function* batchOutcomeFrom(
   if (error !== '') {
     // A batch without a log entry had no effect. Outside a transaction it may be partly applied.
     if (raftIndex === 0) return failedOutcome('statement_failed', error, 'no');
-    if (!transaction && error !== repeatedRollbackError)
+    if (!transaction && condition !== 'rolled-back')
       return failedOutcome('statement_failed', error, 'unknown');
     return { ...failedOutcome('statement_failed', error, 'no'), rolledBack: true };
   }

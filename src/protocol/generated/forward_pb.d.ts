@@ -79,6 +79,8 @@ export interface ForwardReply {
   json: Uint8Array;
   warning: string;
   resultId: string;
+  condition: string;
+  reason: string;
 }
 
 export declare const ForwardReplySchema: Schema<ForwardReply>;

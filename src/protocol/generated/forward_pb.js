@@ -349,6 +349,14 @@ const descriptor = {
          "type": "string",
          "id": 8,
          "protoName": "result_id"
+        },
+        "condition": {
+         "type": "string",
+         "id": 9
+        },
+        "reason": {
+         "type": "string",
+         "id": 10
         }
        }
       },

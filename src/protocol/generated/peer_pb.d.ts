@@ -39,6 +39,7 @@ export declare const KeyChangeSchema: Schema<KeyChange>;
 
 export interface Refusal {
   reason: string;
+  code: string;
 }
 
 export declare const RefusalSchema: Schema<Refusal>;

@@ -107,6 +107,10 @@ const descriptor = {
           "reason": {
            "type": "string",
            "id": 1
+          },
+          "code": {
+           "type": "string",
+           "id": 2
           }
          }
         },

@@ -1,6 +1,7 @@
 // The replies of the leader to the calls of a transaction, and why a transaction ends.
 
 import { unreachable } from '#base/invariant.ts';
+import { conditionOfOutcome } from '#protocol/outcome.ts';
 import type { StatementCost } from '#protocol/statement-cost.ts';
 import { refused, type WriteRefusal, type WriteReply } from '#protocol/write-request.ts';
 
@@ -86,7 +87,8 @@ export const commitReplyFrom = (reply: WriteReply): TransactionReply => {
     case 'results':
     case 'repeated':
       if (outcome.error !== '') {
-        return refused('transaction_ended', `COMMIT failed, nothing was applied: ${outcome.error}`);
+        const message = `COMMIT failed, nothing was applied: ${outcome.error}`;
+        return { ...refused('transaction_ended', message), condition: conditionOfOutcome(outcome) };
       }
       return {
         kind: 'committed',

@@ -10,6 +10,7 @@ import {
 import { dataFormat } from '#base/version.ts';
 import { type Ability, abilities } from '#protocol/abilities.ts';
 import { HelloSchema, HelloVersionSchema, RefusalSchema } from '#protocol/generated/peer_pb.js';
+import { type PeerRefusal, type RefusalCode, refusalCodes } from '#protocol/peer-refusal.ts';
 import { bufferOf, decodeProto, encodeProto } from '#protocol/protobuf.ts';
 import { formerKeyPins } from '#security/tls/key-history.ts';
 import type { AuthenticatedNode } from '#security/tls/peer-identity.ts';
@@ -98,13 +99,20 @@ export const decodeHello = (payload: Buffer): Decoded<Hello> =>
   });
 
 /** Characters other than printable ASCII become `?`. */
-export const encodeRefusal = (reason: string): Buffer =>
+export const encodeRefusal = (reason: string, code?: RefusalCode): Buffer =>
   encodeProto(RefusalSchema, {
     reason: reason.replace(/[^\x20-\x7e]/g, '?').slice(0, reasonBytesMax),
+    code: code ?? '',
   });
 
-export const decodeRefusal = (payload: Buffer): Decoded<string> =>
-  tryDecode(() => requirePrintableText(decodeProto(RefusalSchema, payload).reason, reasonBytesMax));
+export const decodeRefusal = (payload: Buffer): Decoded<PeerRefusal> =>
+  tryDecode(() => {
+    const { reason, code } = decodeProto(RefusalSchema, payload);
+    return {
+      reason: requirePrintableText(reason, reasonBytesMax),
+      code: refusalCodes.find((known) => known === code),
+    };
+  });
 
 export interface HelloContext {
   readonly cluster: ClusterId;
@@ -117,7 +125,7 @@ export interface HelloContext {
 
 export type HelloResult =
   | { readonly kind: 'admitted'; readonly peer: PeerIdentity; readonly connection: ConnectionKind }
-  | { readonly kind: 'refused'; readonly reason: string };
+  | ({ readonly kind: 'refused' } & PeerRefusal);
 
 const refused = (reason: string): HelloResult => ({ kind: 'refused', reason });
 
@@ -149,6 +157,6 @@ export const checkHello = (hello: Hello, context: HelloContext): HelloResult => 
     abilities: hello.abilities ?? abilities,
   };
   const admission = context.admit(peer);
-  if (admission.kind === 'refused') return refused(admission.reason);
+  if (admission.kind === 'refused') return admission;
   return { kind: 'admitted', peer, connection: hello.connection };
 };

@@ -5,6 +5,8 @@ import type { TLSSocket } from 'node:tls';
 import { invariant } from '#base/invariant.ts';
 import { unmapped } from '#base/io/addresses.ts';
 import { frameBytesMax, helloBytesMax } from '#base/limits.ts';
+import type { RefusalCode } from '#protocol/peer-refusal.ts';
+import { refusalCodeFromWords } from '#protocol/previous-release.ts';
 import type { Message } from '#raft/message.ts';
 import { type AuthenticatedNode, isNodeTrusted } from '#security/tls/peer-identity.ts';
 import {
@@ -228,14 +230,14 @@ export class PeerConnection {
     if (peer === undefined) return;
     const { admit, wallMs } = this.#owner.options;
     const admission = admit(peer);
-    if (admission.kind === 'refused') this.#closeBySweep(admission.reason);
+    if (admission.kind === 'refused') this.#closeBySweep(admission.reason, admission.code);
     else if (wallMs() > peer.notAfterMs + expiryGraceMs) this.#closeBySweep('certificate_expired');
     else if (!this.#isTrusted()) this.#closeBySweep(untrusted);
   }
 
-  #closeBySweep(reason: string): void {
+  #closeBySweep(reason: string, code?: RefusalCode): void {
     this.#swept = true;
-    this.refuse(reason);
+    this.refuse(reason, code);
   }
 
   /** Verifies the chain only if a CA may have been removed since the handshake. */
@@ -287,16 +289,16 @@ export class PeerConnection {
   }
 
   /** Reports a refusal, sends the reason to the peer and closes. */
-  refuse(reason: string): void {
+  refuse(reason: string, code?: RefusalCode): void {
     if (this.#closed) return;
     this.#owner.options.onRefused(this.remoteAddress, reason, 'certificate');
-    this.decline(reason);
+    this.decline(reason, code);
   }
 
   /** Like `refuse` without the report, for when the peer is not at fault. */
-  decline(reason: string): void {
+  decline(reason: string, code?: RefusalCode): void {
     if (this.#closed) return;
-    this.#link.send(frameKind.refusal, encodeRefusal(reason));
+    this.#link.send(frameKind.refusal, encodeRefusal(reason, code));
     this.close(reason);
   }
 
@@ -345,16 +347,19 @@ export class PeerConnection {
   }
 
   #onRefusal(payload: Buffer): void {
-    const { policy } = this.#owner.options;
+    const { policy, self } = this.#owner.options;
     if (!policy.allowsFrame(this.key, 'refusal')) {
       this.close('refused by a peer that is not a member');
       return;
     }
-    const reason = decodeRefusal(payload);
-    this.close(reason.kind === 'ok' ? `refused by the peer: ${reason.value}` : reason.reason);
-    if (reason.kind === 'ok' && this.dialedFor !== undefined) {
-      policy.onDialRefused(this.key, reason.value);
+    const decoded = decodeRefusal(payload);
+    if (decoded.kind !== 'ok') {
+      this.close(decoded.reason);
+      return;
     }
+    const { reason, code = refusalCodeFromWords(reason, self) } = decoded.value;
+    this.close(`refused by the peer: ${reason}`);
+    if (code !== undefined && this.dialedFor !== undefined) policy.onDialRefused(this.key, code);
   }
 
   #onHello(kind: number, payload: Buffer): void {
@@ -376,7 +381,7 @@ export class PeerConnection {
     const { authenticated, dialedFor } = this;
     const result = checkHello(hello.value, { cluster, self, authenticated, dialedFor, admit });
     if (result.kind === 'refused') {
-      this.refuse(result.reason);
+      this.refuse(result.reason, result.code);
       return;
     }
     this.#kind = result.connection;

@@ -27,6 +27,10 @@ import { openPeerListener } from './peer-listener.ts';
 import { IncomingTransfer, OutgoingTransfer } from './snapshot-transfer.ts';
 import type { OutgoingSnapshot, Transport, TransportOptions } from './transport.ts';
 
+/** The process that is replaced logs this. After a normal restart, that one has exited. */
+const replacedReason =
+  'replaced by another process of this node; unless it has just restarted, a copy of its directory is running. Stop the copy: running both can lose acknowledged writes';
+
 const connected = 'connected';
 
 const hangUp = (socket: TLSSocket): void => {
@@ -457,7 +461,7 @@ class PeerLinks {
     const older = this.#ready.get(slot);
     this.#ready.set(slot, connection);
     if (older === undefined) return;
-    if (older.boot !== connection.boot) older.refuse('replaced by another process of this node');
+    if (older.boot !== connection.boot) older.refuse(replacedReason);
     else if (older.kind !== 'bulk') older.close('replaced by a newer connection');
     else {
       // After a renewal the old connection still works, and its calls must not fail.

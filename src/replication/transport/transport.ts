@@ -5,6 +5,7 @@ import type { TLSSocket } from 'node:tls';
 import type { ClusterId, NodeName, StoreId } from '#base/identity/names.ts';
 import type { SnapshotOffer } from '#db/snapshot/snapshot-file.ts';
 import type { Ability } from '#protocol/abilities.ts';
+import type { PeerRefusal, RefusalCode } from '#protocol/peer-refusal.ts';
 import type { Message } from '#raft/message.ts';
 import type { CertificateId } from '#security/tls/deny-list.ts';
 import type { OnRefused } from '#security/tls/handshake-queue.ts';
@@ -29,8 +30,8 @@ export interface PeerIdentity extends Omit<AuthenticatedNode, 'kind' | 'chain' |
 export type Admission =
   /** PeerPolicy still decides what it may send. */
   | { readonly kind: 'admitted' }
-  /** The reason is sent to the peer before disconnecting. */
-  | { readonly kind: 'refused'; readonly reason: string };
+  /** The refusal is sent to the peer before disconnecting. */
+  | ({ readonly kind: 'refused' } & PeerRefusal);
 
 /** What a peer has proved about its key. */
 export type PeerKey = Pick<PeerIdentity, 'name' | 'keyPin' | 'isSuccessorOf'>;
@@ -46,7 +47,7 @@ export interface PeerPolicy {
   /** A member's store id, which is the secret for the priority lane of its peer port. */
   storeIdOf(name: NodeName): string | undefined;
   /** A peer refused a connection that this node dialed, and its refusal frame was allowed. */
-  onDialRefused(peer: PeerKey, reason: string): void;
+  onDialRefused(peer: PeerKey, code: RefusalCode): void;
 }
 
 /** The metadata sent before a snapshot's content. */

@@ -77,6 +77,8 @@ export class ForwardedWrites {
       microseconds: 0,
       warning: '',
       resultId: '',
+      condition: '',
+      reason: '',
     });
   }
 

@@ -17,7 +17,7 @@ import {
   holderOf,
   isReadOnly,
 } from '#protocol/forward.ts';
-import { refused, withDoubt } from '#protocol/write-request.ts';
+import { inDoubt, refused } from '#protocol/write-request.ts';
 import { ReadGate } from '#replication/read-gate.ts';
 import type { Backend, ForwardedReply, NodeView } from '#service/backend.ts';
 import { inSlices } from '#service/time-slices.ts';
@@ -41,12 +41,10 @@ const refusalOfCall = (error: Error): BackendRefusal =>
     ? { ...refused(error.code, error.message), applied: error.details.applied ?? 'unknown' }
     : nodeLost();
 
-const timedOut = (applied: BackendRefusal['applied']): BackendRefusal => ({
-  kind: 'refused',
-  code: 'timeout',
-  message: applied === 'no' ? 'the request timed out' : withDoubt('the request timed out', 'it is'),
-  applied,
-});
+const timedOut = (applied: BackendRefusal['applied']): BackendRefusal =>
+  applied === 'no'
+    ? refused('timeout', 'the request timed out')
+    : { ...inDoubt('timeout', 'the request timed out', 'it is'), applied };
 
 const captureDisabled: BackendRefusal = {
   kind: 'refused',

@@ -9,7 +9,7 @@ import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import type { BackendRefusal, DoneReply, ReadIndexReply, ReportReply } from '#protocol/backend.ts';
 import { isProposable } from '#protocol/entry-data.ts';
 import type { Holder } from '#protocol/forward.ts';
-import { notLeader, refused, type WriteReply, withDoubt } from '#protocol/write-request.ts';
+import { inDoubt, notLeader, refused, type WriteReply } from '#protocol/write-request.ts';
 import type { TransactionReply } from '#replication/transactions/replies.ts';
 import type { TransactionStep } from '#replication/transactions/step-schema.ts';
 import { type AuditLog, createChildRecorder } from '#security/audit/audit-log.ts';
@@ -210,11 +210,10 @@ const forwardRequest = async (
   } catch (error) {
     const refusal = refusalFrom(error);
     if (refusal.code !== 'unreachable') return refusal;
-    const message =
-      refusal.applied === 'no'
-        ? `the leader ${leader} cannot be reached: ${refusal.message}`
-        : withDoubt(`the leader ${leader} did not respond: ${refusal.message}`, 'a write was');
-    return { ...refusal, message };
+    const { code, message, applied } = refusal;
+    return applied === 'no'
+      ? refused(code, `the leader ${leader} cannot be reached: ${message}`)
+      : inDoubt(code, `the leader ${leader} did not respond: ${message}`, 'a write was');
   }
 };
 

@@ -106,7 +106,7 @@ test('a confined writer', async (t) => {
     assert.ok((await writer.calls.engine().catch(messageOf)).length <= 16_384);
     lines.length = 0;
     for (let count = 0; count < 3; count++) {
-      const request = { code: 'internal', message: huge, hint: huge };
+      const request = { code: 'internal', message: huge, hint: huge, isDamaged: false };
       const sent = forge(() => ({ method: 'failed', request }));
       writer.calls.engine().catch(() => undefined);
       await sent;

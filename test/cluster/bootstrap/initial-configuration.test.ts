@@ -5,7 +5,7 @@ import { nodeNameFrom } from '#base/identity/names.ts';
 import {
   decide,
   isReleased,
-  obstacleText,
+  reportObstacle,
   type View,
 } from '#cluster/bootstrap/initial-configuration.ts';
 import {
@@ -99,13 +99,13 @@ test('bootstrap waits for missing nodes, unresponsive addresses and differing vi
     reasonOf(unresponsive),
     /^wait: found 3 nodes, but an address is still unchecked: n4\.lan/,
   );
-  assert.match(obstacleText(unresponsive), /an address is still unchecked/);
+  assert.match(reportObstacle(unresponsive).obstacle, /an address is still unchecked/);
   const differing = viewOf(1, [
     contact(2, { seen: [initialMember(1), initialMember(2)] }),
     contact(3),
   ]);
   assert.match(reasonOf(differing), /^wait: n2 has found different nodes than n1 so far/);
-  assert.equal(obstacleText(differing), '');
+  assert.equal(reportObstacle(differing).obstacle, '');
   const blocked = viewOf(1, [
     contact(2, { obstacle: 'an address is still unchecked' }),
     contact(3),
@@ -272,8 +272,10 @@ test('if the creator returns with another disk, every node names the steps to ta
   const second = viewOf(2, [contact(1, { ...emptied, seen }), contact(3, { seen })], {
     commitment,
   });
-  const obstacle = obstacleText(second);
-  const others = [2, 3].map((at) => contact(at, { seen, obstacle, commitment: digest }));
-  for (const view of [second, viewOf(1, others, { self: emptied })])
+  const obstacle = reportObstacle(second);
+  const others = [2, 3].map((at) => contact(at, { seen, ...obstacle, commitment: digest }));
+  for (const view of [second, viewOf(1, others, { self: emptied })]) {
     assert.match(reasonOf(view), /n1 has lost its data.*"If the first node is lost" in docs/);
+    assert.partialDeepStrictEqual(decide(view), { needsOperator: true });
+  }
 });

@@ -150,7 +150,7 @@ test('a damaged replica differs from readable ones, but not from other damaged o
   };
   const kinds = {
     s: { content, reason: '' },
-    d: { reason: 'reading failed: malformed (SQLITE_CORRUPT)' },
+    d: { reason: 'reading failed: malformed', isDamaged: true },
     u: { reason: 'it did not respond' },
   };
   const resultFor = (...nodes: readonly (keyof typeof kinds)[]): string => {

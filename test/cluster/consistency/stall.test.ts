@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { CodedError } from '#base/errors.ts';
 import { Alarms } from '#base/telemetry/alarms.ts';
 import { createLogger } from '#base/telemetry/logger.ts';
 import { stallMs, tickMs } from '#cluster/consistency/limits.ts';
@@ -22,7 +23,7 @@ const createStalledNode = () => {
     stuckAt: { from, through: from, suspects: [from] },
   };
   const writer = { stalledTicks: 0, cpuMs: 0 };
-  let diskError = '';
+  let diskError: CodedError | undefined;
   const options = {
     feed,
     writer,
@@ -37,7 +38,7 @@ const createStalledNode = () => {
     feed,
     writer,
     setDiskError: (reason: string) => {
-      diskError = reason;
+      diskError = reason === '' ? undefined : new CodedError('storage_failed', reason);
     },
     advanceClock: (ms: number, cpuMs = ms) => {
       feed.stalledMs += ms;
@@ -101,7 +102,7 @@ test('a follower that hangs is quarantined only if a snapshot may repair it at o
     calls: { serve: () => undefined, tryCall: async () => ({ entries: [], appliedIndex: 9 }) },
     quarantine,
     alarms,
-    diskError: () => '',
+    diskError: () => undefined,
   } as unknown as StallDetectorOptions);
   const quarantinesAfterTicks = async (): Promise<number> => {
     for (let tick = 0; tick < 3; tick++) stall.tick('n2');

@@ -12,7 +12,6 @@ import { nodeNameFrom, storeIdFrom } from '#base/identity/names.ts';
 import { AuthorityDirectory } from '#certs-tool/ca/directory.ts';
 import { serveProbe } from '#cluster/join/reachability-check.ts';
 import { type JoinToken, parseJoinToken } from '#cluster/join/token.ts';
-import { recoveredMessage } from '#cluster/membership/members.ts';
 import { peerCalls } from '#cluster/peers/peer-calls.ts';
 import { term } from '#raft/types.ts';
 import { frameKind } from '#replication/transport/frame-kind.ts';
@@ -170,7 +169,7 @@ test('PEER-02 a certificate that was never admitted cannot stop a node', async (
   const peer = fakePeerOn(connectTls({ ...options, host, port: cluster.portBase + 1 }), 'x9');
   peer.sendHello({ cluster: token.cluster });
   await peer.frame(frameKind.hello);
-  peer.sendFrame(frameKind.refusal, encodeRefusal(recoveredMessage(n1)));
+  peer.sendFrame(frameKind.refusal, encodeRefusal('go away', 'recovered_without'));
   await leader.waitForOutput(/"peer":"x9","role":"non-member","sent":"refusal"/);
   assert.equal((await cluster.request(0, '/readyz')).status, 200);
   assert.doesNotMatch(leader.stderr, /recovered_without|"alarm":"removed"/);

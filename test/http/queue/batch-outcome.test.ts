@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Condition } from '#base/errors.ts';
 import { atOnce } from '#base/sliced.ts';
 import { type BatchOutcome, BatchRetryState, batchOutcomeFrom } from '#http/queue/batch-outcome.ts';
 import type { QueueFault } from '#http/queue/queued-write.ts';
-import { repeatedRollbackError } from '#protocol/outcome.ts';
 import { resultOf } from '#service/data-request.ts';
 
 const failed = (code: QueueFault['code'], applied: QueueFault['applied'] = 'no'): BatchOutcome => ({
@@ -37,12 +37,13 @@ test('a batch in doubt is not retried after its key may have expired', () => {
 });
 
 test('a partly applied entry is not reported as unapplied', () => {
-  const appliedOf = (error: string, index: number, transaction = false): string | false => {
-    const outcome = atOnce(batchOutcomeFrom(resultOf(Buffer.alloc(0), index, error), transaction));
+  const appliedOf = (error: string, index: number, transaction = false, condition?: Condition): string | false => {
+    const result = { ...resultOf(Buffer.alloc(0), index, error), condition };
+    const outcome = atOnce(batchOutcomeFrom(result, transaction));
     return outcome.kind === 'failed' && outcome.fault.applied;
   };
   assert.equal(appliedOf('2 GiB; those before it were run, none after it', 7), 'unknown');
-  assert.equal(appliedOf(repeatedRollbackError, 7), 'no');
+  assert.equal(appliedOf('it failed before', 7, false, 'rolled-back'), 'no');
   assert.equal(appliedOf('disallowed pragma', 0), 'no');
   assert.equal(appliedOf('FOREIGN KEY constraint failed', 7, true), 'no');
 });

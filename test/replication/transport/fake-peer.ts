@@ -63,7 +63,7 @@ export const fakePeerOn = (socket: TLSSocket, name: string): FakePeer => {
       await until('the close', () => peer.closed);
       const refusal = frames.find((frame) => frame.kind === frameKind.refusal);
       const decoded = refusal && decodeRefusal(refusal.payload);
-      return decoded?.kind === 'ok' ? decoded.value : undefined;
+      return decoded?.kind === 'ok' ? decoded.value.reason : undefined;
     },
   };
   // In TLS 1.3 a client learns of its rejection after its side of the handshake. Node reports the

@@ -214,8 +214,9 @@ test('ID-03 a second process of a node replaces the first, and both sides report
   withNode(async (node) => {
     const first = await connectAs('n2', node, { connection: 'heartbeat' });
     const second = await connectAs('n2', node, { connection: 'heartbeat', boot: 'cd'.repeat(16) });
-    assert.equal(await first.reason(), 'replaced by another process of this node');
-    assert.deepEqual(node.refused, ['replaced by another process of this node']);
+    const reason = await first.reason();
+    assert.match(reason ?? '', /^replaced by another process of this node.*Stop the copy/);
+    assert.deepEqual(node.refused, [reason]);
     assert.equal(second.closed, false);
   }));
 

@@ -10,11 +10,6 @@ test('an unknown CA gets a hint about CA rotation', () => {
   assert.match(hintOf('SELF_SIGNED_CERT_IN_CHAIN'), /"Replacing a CA"/);
 });
 
-test('being replaced by another process gets a hint about a copied node', () => {
-  const reason = 'refused by the peer: replaced by another process of this node';
-  assert.match(hintOf(reason), /Stop the copy/);
-});
-
 test('other reasons get no hint', () => {
   assert.equal(hintOf('the peer closed the connection'), '');
   assert.deepEqual(linkLogFields('n1', true, 'connected'), {

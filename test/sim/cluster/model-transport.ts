@@ -227,7 +227,8 @@ export class ModelTransport implements Transport {
       const { policy } = owner.#options;
       const isHeard = policy.allowsFrame(peer, 'refusal');
       owner.#close(remote, 'refused by the peer');
-      if (isHeard && dialer !== undefined) policy.onDialRefused(peer, admission.reason);
+      if (isHeard && dialer !== undefined && admission.code !== undefined)
+        policy.onDialRefused(peer, admission.code);
     });
     this.#close(end, admission.reason);
     return false;

@@ -12,7 +12,7 @@ export const transportMutations: readonly Mutation[] = [
   {
     name: 'transport: a replaced process still delivers messages',
     file: 'replication/transport/peer-transport.ts',
-    find: "older.refuse('replaced by another process of this node');",
+    find: 'older.refuse(replacedReason);',
     replace: 'return;',
   },
   {

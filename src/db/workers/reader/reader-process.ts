@@ -2,7 +2,7 @@
 
 import { fileURLToPath } from 'node:url';
 import { rightsOf } from '#base/confinement/rights.ts';
-import { type CodedError, messageOf } from '#base/errors.ts';
+import { type CodedError, type Condition, conditionOf, messageOf } from '#base/errors.ts';
 import { systemFiles } from '#base/io/file-system.ts';
 import { Progress, startLimits, watchProgress } from '#base/io/hang-detection.ts';
 import { limitAddressSpace } from '#base/io/platform.ts';
@@ -40,7 +40,7 @@ export interface ReaderProcessEvents {
   readonly onLoadingSchema?: () => void;
   readonly onSchemaLoaded?: (objects: number) => void;
   /** The reader failed to open the database. */
-  readonly onFailed: (reason: string) => void;
+  readonly onFailed: (reason: string, condition?: Condition) => void;
   /**
    * The reader exited without a call of `kill`.
    *
@@ -133,7 +133,7 @@ export const startReaderProcess = (
       measureSlowness();
       if (!hasExited) events.onReady();
     },
-    (error: unknown) => terminate(() => events.onFailed(messageOf(error))),
+    (error: unknown) => terminate(() => events.onFailed(messageOf(error), conditionOf(error))),
   );
   const reader: ReaderProcess = {
     pid: child.pid,

@@ -142,6 +142,6 @@ export const writerChecks: ChildChecks<WriterService, WriterEvents> = {
     finishHeld: (result) => fitsCommand(result, true),
   },
   calls: {
-    failed: shapeOf(fields({ code: errorCode, message: text, hint: text })),
+    failed: shapeOf(fields({ code: errorCode, message: text, hint: text, isDamaged: flag })),
   },
 };

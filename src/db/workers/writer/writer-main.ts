@@ -61,7 +61,7 @@ export interface OpenWriter extends Omit<WriterState, 'outcomeChain'> {
 /** What the node serves. */
 export interface WriterEvents {
   /** A fatal error, after which the writer exits. */
-  failed(failure: { code: ErrorCode; message: string; hint: string }): void;
+  failed(failure: { code: ErrorCode; message: string; hint: string; isDamaged: boolean }): void;
 }
 
 let writer: Writer | undefined;
@@ -263,7 +263,13 @@ const failureFrom = (error: unknown): CodedError => {
 const fail = (error: unknown): CodedError => {
   if (writer === undefined) return diskFailureFrom(error) ?? toCodedError(error, 'storage_failed');
   const failure = failureFrom(error);
-  node.failed({ code: failure.code, message: failure.message, hint: failure.details.hint ?? '' });
+  const { hint = '', condition } = failure.details;
+  node.failed({
+    code: failure.code,
+    message: failure.message,
+    hint,
+    isDamaged: condition === 'damage',
+  });
   channel.flush();
   exitSoon(1);
   return failure;

@@ -88,7 +88,8 @@ export class WriterProcess {
         if (failure !== undefined) return;
         const reason = report.message.slice(0, lineLengthMax);
         const hint = report.hint.slice(0, lineLengthMax);
-        failure = new CodedError(report.code, reason, { hint });
+        const condition = report.isDamaged ? 'damage' : undefined;
+        failure = new CodedError(report.code, reason, { hint, condition });
         log.error({ code: report.code, reason, hint }, 'the writer failed');
       },
     });

@@ -80,7 +80,7 @@ export class WriterSupervisor {
   #generation = '';
   #samples: readonly Sample[] = [];
   /** The disk error that ended the last writer, if any. */
-  #diskError = '';
+  #diskError: CodedError | undefined;
   #startMs = 0;
   /** Between `retire` and `install` no writer is started. */
   #retired = false;
@@ -151,10 +151,10 @@ export class WriterSupervisor {
     return this.#writer?.pid ?? 0;
   }
 
-  /** The last disk error, until a writer has run for `healthyMs`. Otherwise empty. */
-  get diskError(): string {
+  /** The last disk error, until a writer has run for `healthyMs`. */
+  get diskError(): CodedError | undefined {
     const isHealthy = this.#writer !== undefined && performance.now() - this.#startMs > healthyMs;
-    return isHealthy ? '' : this.#diskError;
+    return isHealthy ? undefined : this.#diskError;
   }
 
   /** The highest applied index that survives a power cut. Rejects while there is no writer. */
@@ -236,7 +236,7 @@ export class WriterSupervisor {
     await this.#previousExit;
     const writer = await this.#spawn(generation);
     this.#retired = false;
-    this.#diskError = '';
+    this.#diskError = undefined;
     this.installCount += 1;
     if (this.#stopped) {
       await writer.kill();
@@ -340,7 +340,7 @@ export class WriterSupervisor {
   /** Schedules a restart, unless the failure is permanent. */
   #scheduleRestart(reason: unknown): void {
     this.#diskError =
-      reason instanceof CodedError && diskErrorCodes.has(reason.code) ? reason.message : '';
+      reason instanceof CodedError && diskErrorCodes.has(reason.code) ? reason : undefined;
     if (this.#stopped || this.#retired) return;
     // The cluster's settings are in its first entry. A writer that has run SQL may be lying.
     const isFirstEntry = this.#bounds.applied === 0;

@@ -6,7 +6,6 @@ import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { systemFiles } from '#base/io/file-system.ts';
 import { createLogger } from '#base/telemetry/logger.ts';
-import { indicatesCorruption } from '#db/sqlite/damage.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
@@ -115,11 +114,11 @@ test('replacing a damaged database clears its disk error', async (t) => {
   t.after(() => supervisor.stop(0));
   for (const path of [`${database}-wal`, database]) writeFileSync(path, 'no database'.repeat(999));
   process.kill(supervisor.pid, 'SIGKILL');
-  await until('no writer can start', () => supervisor.diskError !== '');
-  assert.ok(indicatesCorruption(supervisor.diskError), supervisor.diskError);
+  await until('no writer can start', () => supervisor.diskError !== undefined);
+  assert.equal(supervisor.diskError?.details.condition, 'damage');
   supervisor.retire();
   await supervisor.install('i0t0');
-  assert.equal(supervisor.diskError, '');
+  assert.equal(supervisor.diskError, undefined);
 });
 
 test('a stop does not wait for a request that is still running', async (t) => {

@@ -36,7 +36,7 @@ export const isHranaError = (text: string): boolean => text.startsWith('{"messag
 /** Begins the error of a statement that has succeeded, but whose rows were dropped. */
 export const resultTooLargePrefix = 'result too large: ';
 
-/** SQLite's message. Replicas store it, without a code, for a commit that a deferred key has failed. */
+/** SQLite's message, which replicas store without a code if a deferred key fails a commit. */
 export const foreignKeyMessage = 'FOREIGN KEY constraint failed';
 
 /** The condition of the error of a request as a whole. */

@@ -1,5 +1,6 @@
 // What a node of 2.0 says only in words, where later releases also send a typed field. This is the
-// one place that reads the wording of our own messages. Delete it when 2.0 is refused as a peer.
+// one place that reads the wording of our own messages. Delete it when 2.0 is refused as a peer,
+// together with the shell's `singleAttemptSender`.
 //
 // 2.0 reads the same words in what it receives, so they must not change until then either.
 import type { Condition } from '#base/errors.ts';

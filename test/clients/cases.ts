@@ -39,7 +39,7 @@ export interface Trial {
 /** Resolves to `ok`, or to the code of the first error. It may then roll back, but need not. */
 export type Perform = (trial: Trial) => Promise<string>;
 
-interface Case extends Pick<Script, 'server'> {
+export interface Case extends Pick<Script, 'server'> {
   readonly name: string;
   readonly call: CallKind;
   /** The call is the first of its connection, so it has no mark. */
@@ -66,20 +66,28 @@ const token = 'token-of-the-cases';
 /** The first deadline of a case that `expires`. It doubles while the machine is too slow for it. */
 const shortMs = 300;
 
-/** Runs each case as a subtest, one at a time. With `hasSocket`, a call begins on a socket. */
+interface RunOptions {
+  /** A call begins on a socket. */
+  readonly hasSocket?: boolean;
+  readonly path?: string;
+  /** Whether the client can meet a case at all. */
+  readonly applies?: (row: Case) => boolean;
+}
+
+/** Runs each case as a subtest, one at a time. */
 export const runCases = async (
   t: TestContext,
   perform: Perform,
-  hasSocket = false,
+  { hasSocket = false, path = '/v3/repeatable', applies = () => true }: RunOptions = {},
 ): Promise<void> => {
   const files = await Cluster.withoutNodes(1);
   t.after(() => files.remove());
-  for (const row of table.cases) {
+  for (const row of table.cases.filter(applies)) {
     // A server that has served no call gets no handshake.
     if (hasSocket && row.attempts.length === 0) continue;
     await t.test(row.name, async () => {
       let timeoutMs = row.expires ? shortMs : patientMs;
-      while (!(await tryCase(row, files, perform, timeoutMs, hasSocket))) timeoutMs *= 2;
+      while (!(await tryCase(row, files, perform, timeoutMs, { hasSocket, path }))) timeoutMs *= 2;
     });
   }
 };
@@ -90,7 +98,7 @@ const tryCase = async (
   files: Cluster,
   perform: Perform,
   timeoutMs: number,
-  hasSocket: boolean,
+  { hasSocket, path: expectedPath }: { readonly hasSocket: boolean; readonly path: string },
 ): Promise<boolean> => {
   using server = await ScriptedServer.start(files.directory, {
     ...(kind && { server: kind }),
@@ -123,7 +131,7 @@ const tryCase = async (
       repeat: headers['stockade-repeat'],
     })),
     attempts.map(({ mark, repeat }, at) => ({
-      path: '/v3/repeatable',
+      path: expectedPath,
       body: first?.body,
       login: `Bearer ${token}`,
       key: first?.headers['idempotency-key'] ?? 'a key',

@@ -259,5 +259,9 @@ const successOf = (pipeline: string, keepsStream: boolean): string => {
   });
   const isOpen = keepsStream && requests.at(-1)?.type !== 'close';
   const baton = pipeline.includes(warmUpText) ? `r~${warmUpText}` : 'r~baton';
-  return JSON.stringify({ results, baton: isOpen ? baton : null, base_url: null });
+  // Only the shell reads this.
+  const isInTransaction =
+    isOpen && /BEGIN|"baton":"r~/.test(pipeline) && !/ROLLBACK/.test(pipeline);
+  const transaction = { state: isInTransaction ? 'open' : 'none' };
+  return JSON.stringify({ results, transaction, baton: isOpen ? baton : null, base_url: null });
 };

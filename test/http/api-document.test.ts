@@ -248,6 +248,7 @@ test('/openapi.json has every route with its methods and statuses, and nothing e
     'post /v3/cursor',
     'post /v3/repeatable',
     'post /db/pipeline',
+    'post /db/repeatable',
   ];
   for (const [method = '', path = ''] of hrana.map((name) => name.split(' '))) {
     const operation = paths[path]?.[method] ?? assert.fail(path);

@@ -251,12 +251,16 @@ test('a cycle through type and dynamic imports is reported, a shared import is n
   assert.deepEqual(cycles, ['src/a.ts -> src/b.ts -> certs-tool/c.ts -> src/a.ts']);
 });
 
-test('the JavaScript client imports only Node.js, ws and its own files, without a cycle', () => {
+test('the JavaScript client imports only Node.js, ws, its own files and the rule of repeats, without a cycle', () => {
   const client = sourceFiles(['clients/javascript/src']);
+  const rule = 'src/base/repeat-rule.ts';
+  assert.deepEqual(importsOf(readFileSync(join(root, rule), 'utf8')), []);
   const modules = client.flatMap(({ text }) => importsOf(text).map(({ module }) => module));
   assert.ok(modules.includes('node:https'));
   assert.deepEqual(
-    modules.filter((module) => !/^(?:node:.+|ws|\.\/[\w-]+\.ts)$/.test(module)),
+    modules.filter(
+      (module) => module !== `../../../${rule}` && !/^(?:node:.+|ws|\.\/[\w-]+\.ts)$/.test(module),
+    ),
     [],
   );
   assert.deepEqual(findCycles(client), []);

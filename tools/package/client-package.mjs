@@ -36,6 +36,9 @@ export const packClient = async (directory, output) => {
   const dist = join(directory, 'dist');
   const args = ['--project', sources, '--outDir', join(dist, 'esm')];
   execFileSync(join(root, 'node_modules', '.bin', 'tsc'), args, { stdio: ['ignore', 2, 2] });
+  // The declarations have the layout of the repository, because the client shares a file of src.
+  const declarations = "export * from './clients/javascript/src/index.ts';\n";
+  writeFileSync(join(dist, 'esm', 'index.d.ts'), declarations);
   cpSync(join(dist, 'esm'), join(dist, 'cjs'), { recursive: true });
   // Jest loads only CommonJS by default.
   for (const format of /** @type {const} */ (['esm', 'cjs'])) {

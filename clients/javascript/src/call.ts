@@ -1,11 +1,20 @@
-// Sends one pipeline until it has a result, and otherwise decides what is true of it.
-//
-// All attempts have the same key, so the cluster applies a write once, and answers a repeat with
-// the first result. One rule keeps the errors true: once an attempt may have changed data, only the
-// cluster's own record of that attempt settles the call. No refusal of a later attempt does.
-// The rule is the same on a socket and over HTTPS, and each attempt may take either.
+// Sends the attempts at one pipeline: to which node, with which login, and whether on a socket or
+// over HTTPS. repeat-rule.ts decides whether to try again, and what is true of the call.
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import {
+  type Attempt,
+  type CallError,
+  type CallKind,
+  type Failure,
+  failureOfLoss,
+  failureOfReply,
+  noTurn,
+  outcomeUnknown,
+  type Sender,
+  sendRepeatably,
+  transactionClosed,
+} from '../../../src/base/repeat-rule.ts';
 import type { Credential } from './credentials.ts';
 import {
   connectMsMax,
@@ -15,15 +24,6 @@ import {
   type Reply,
   requestOf,
 } from './endpoint.ts';
-import {
-  type CallError,
-  type Failure,
-  failureFrom,
-  notApplied,
-  outcomeUnknown,
-  tlsFailed,
-  transactionClosed,
-} from './failure.ts';
 import { isReady, type Target } from './leader-finder.ts';
 import {
   conflictIn,
@@ -38,27 +38,26 @@ import type { CallSocket } from './socket.ts';
 import type { Role } from './sockets.ts';
 import { Stopwatch, within } from './time.ts';
 
-/** A call gives up this long after its first failure, not counting attempts that have stalled. */
-const repeatMsMax = 30_000;
-/** The pause before a repeat doubles from the first to the second. */
-const [pauseMsMin, pauseMsMax] = [25, 500];
 /** While a response is late, the client asks this often who leads. */
 const lateMs = 1000;
-/** A write does not begin in the last fifth of its time, or at most this long before its end. */
-const lastStartMsMax = 500;
-
-/**
- * - `none`: no attempt has had an effect
- * - `transaction`: one may have run in the open transaction, but cannot have committed
- * - `data`: one may have committed
- */
-type Doubt = 'none' | 'transaction' | 'data';
 
 export type Outcome = Results | CallError;
 
-const noTurn: CallError = { code: 'UNREACHABLE', message: 'it waited for other calls or a leader' };
 const noToken: CallError = { code: 'UNREACHABLE', message: 'it waited for the token function' };
 const dropped: CallError = { code: 'TRANSACTION_CLOSED', message: 'the node has dropped it' };
+
+/** No URL leads to a server that this client can trust. */
+const tlsFailed = (reason = ''): Failure => ({
+  code: 'TLS_FAILED',
+  message: `No secure connection; check that "ca" is this cluster's CA, and that each URL has a name from its node's certificate (${reason})`,
+  mayHaveRun: false,
+  isTemporary: false,
+});
+
+const callKindOf = ({ purpose, baton }: Pipeline): CallKind => {
+  if (baton !== undefined) return purpose === 'commit' ? 'commit' : 'step';
+  return purpose === 'write' ? 'write' : 'read';
+};
 
 const keepsTransaction = (purpose: Purpose): boolean => purpose === 'begin' || purpose === 'step';
 
@@ -68,7 +67,13 @@ const roleOf = (purpose: Purpose, kind: TransactionKind): Role | undefined => {
   return purpose === 'read' || purpose === 'write' ? 'shared' : undefined;
 };
 
-export class Call {
+/** Where an attempt goes, and with which login. */
+interface Way {
+  readonly target: Target;
+  readonly credential: Credential;
+}
+
+export class Call implements Sender<Results> {
   /** Of its transaction, if it has one. */
   readonly kind: TransactionKind;
   readonly #session: Session;
@@ -76,11 +81,11 @@ export class Call {
   readonly #timeoutMs: number;
   readonly #age = new Stopwatch();
   readonly #key: string;
-  /** The cluster runs no write without a mark, unless it is part of a transaction. */
-  #needsMark: boolean;
-  #mark: string | undefined;
-  #doubt: Doubt = 'none';
-  #attemptCount = 0;
+  /** Where the next attempt goes, once a pause has looked for a leader. */
+  #nextTarget: Target | undefined;
+  /** Those of the latest attempt. */
+  #way: Way | undefined;
+  #attempt: Attempt | undefined;
   /** Keys and transactions belong to a user, so nothing that may have begun changes its login. */
   #owner: Credential | undefined;
   /** The socket that this call's transaction holds. */
@@ -95,7 +100,6 @@ export class Call {
     this.#pipeline = pipeline;
     this.#timeoutMs = timeoutMs;
     this.#key = session.nextKey();
-    this.#needsMark = pipeline.purpose === 'write';
     const owner = pipeline.baton === undefined ? undefined : session.takeOwner(pipeline.baton);
     this.kind = owner?.kind ?? pipeline.kind ?? 'writer';
     this.#role = roleOf(pipeline.purpose, this.kind);
@@ -106,7 +110,9 @@ export class Call {
   /** Ends by the deadline. Rejects only as the token function does, before anything has run. */
   async run(): Promise<Outcome> {
     try {
-      return await this.#runAttempts();
+      const call = { kind: callKindOf(this.#pipeline), key: this.#key, timeoutMs: this.#timeoutMs };
+      const outcome = await sendRepeatably(call, this);
+      return 'results' in outcome ? this.#afterResults(outcome) : outcome;
     } finally {
       // Without results, only the end of the socket makes sure that its transaction is over.
       this.#held?.leave();
@@ -121,46 +127,80 @@ export class Call {
     }
   }
 
-  async #runAttempts(): Promise<Outcome> {
-    const { finder, credentials, report } = this.#session;
-    let target = this.#heldTarget ?? (await this.#inTime(finder.current()));
-    let last = noTurn;
-    let sinceFailure: Stopwatch | undefined;
-    let stalledMs = 0;
-    for (let pauseMs = pauseMsMin; target !== undefined; pauseMs *= 2) {
-      const owner = this.#owner;
-      const credential = await this.#inTime(
-        owner ? credentials.keep(owner) : credentials.current(),
-      );
-      if (credential === undefined) return this.#afterTimeout(last === noTurn ? noToken : last);
-      if (this.#isTooLateToBegin) break;
-      const { endpoint } = target;
-      const attemptAge = new Stopwatch();
-      const result = await this.#attempt(target, credential);
-      if ('results' in result) return this.#afterResults(result, endpoint, credential);
-      if (!result.isTemporary) return this.#afterRefusal(result);
-      last = result;
-      // While one node kept the call waiting, no other was asked.
-      if (sinceFailure !== undefined && result.mayHaveRun) stalledMs += attemptAge.elapsedMs;
-      sinceFailure ??= new Stopwatch();
-      finder.noteFailure(endpoint);
-      if (this.#remainingMs <= 0) break;
-      report({
-        kind: 'repeat',
-        call: this.#pipeline.purpose,
-        attempt: this.#attemptCount,
-        url: endpoint.url.origin,
-        code: result.code,
-        elapsedMs: Math.round(this.#age.elapsedMs),
-      });
-      // Chance keeps the clients of a cluster from all returning at the same moment.
-      pauseMs = Math.min(pauseMs, pauseMsMax);
-      await sleep(Math.max(0, Math.min(pauseMs * (1 - Math.random() / 2), this.#remainingMs)));
-      target = this.#heldTarget ?? (await this.#inTime(finder.find(pauseMs / 2)));
-      const hasNewLeader = target?.state === 'leader' && target.endpoint !== endpoint;
-      if (sinceFailure.elapsedMs - stalledMs > repeatMsMax && !hasNewLeader) break;
+  elapsedMs(): number {
+    return this.#age.elapsedMs;
+  }
+
+  recentMark(): string | undefined {
+    return this.#session.recentMark;
+  }
+
+  async prepare(): Promise<CallError | undefined> {
+    const { finder, credentials } = this.#session;
+    const isFirst = this.#way === undefined;
+    const target = isFirst
+      ? (this.#heldTarget ?? (await this.#inTime(finder.current())))
+      : this.#nextTarget;
+    if (target === undefined) return noTurn;
+    const owner = this.#owner;
+    const credential = await this.#inTime(owner ? credentials.keep(owner) : credentials.current());
+    if (credential === undefined) return noToken;
+    this.#way = { target, credential };
+    return undefined;
+  }
+
+  async send(attempt: Attempt): Promise<Results | Failure> {
+    const { target, credential } = this.#preparedWay;
+    const { endpoint } = target;
+    if (target.state === 'untrusted') return tlsFailed(target.reason);
+    this.#attempt = attempt;
+    const message = { ...attempt, body: this.#pipeline.body };
+    const socket = this.#socketAt(endpoint, credential);
+    this.#wasOverHttps = socket === undefined;
+    const exchange = socket?.send(message) ?? endpoint.send(requestOf(message, credential));
+    const result = await this.#wait(endpoint, exchange);
+    if (result.kind === 'loss') return failureOfLoss(result.reason, result.wasSent);
+    this.#session.noteMark(result);
+    const { status, body } = result;
+    const results = status === 200 ? resultsFrom(body) : undefined;
+    return results ?? failureOfReply(status, body.toString(), endpoint.url.origin);
+  }
+
+  noteFailure({ mayHaveRun, isTemporary }: Failure): void {
+    const { target, credential } = this.#preparedWay;
+    if (mayHaveRun) {
+      this.#owner = credential;
+      // The socket may be why, as when the request exceeds the limit of a node or a proxy.
+      if (!this.#wasOverHttps) this.#role = undefined;
     }
-    return this.#afterTimeout(last);
+    if (mayHaveRun || this.#pipeline.baton === undefined) {
+      this.#held?.leave();
+      this.#held = undefined;
+    }
+    if (isTemporary) this.#session.finder.noteFailure(target.endpoint);
+  }
+
+  async pause(ms: number, { code }: Failure): Promise<boolean> {
+    const { finder, report } = this.#session;
+    const { endpoint } = this.#preparedWay.target;
+    report({
+      kind: 'repeat',
+      call: this.#pipeline.purpose,
+      attempt: this.#attempt?.number ?? 0,
+      url: endpoint.url.origin,
+      code,
+      elapsedMs: Math.round(this.#age.elapsedMs),
+    });
+    // Chance keeps the clients of a cluster from all returning at the same moment.
+    await sleep(ms * (1 - Math.random() / 2));
+    const next = this.#heldTarget ?? (await this.#inTime(finder.find(ms / 2)));
+    this.#nextTarget = next;
+    return next?.state === 'leader' && next.endpoint !== endpoint;
+  }
+
+  get #preparedWay(): Way {
+    if (this.#way === undefined) throw new Error('an attempt was not prepared');
+    return this.#way;
   }
 
   /** A transaction stays on its socket, whoever leads. Anywhere else, a step rolls it back. */
@@ -172,64 +212,10 @@ export class Call {
     return this.#timeoutMs - this.#age.elapsedMs;
   }
 
-  /** A late response would turn "nothing was changed" into an unknown outcome. */
-  get #isTooLateToBegin(): boolean {
-    const neededMs = Math.min(this.#timeoutMs / 5, lastStartMsMax);
-    return this.#needsMark && this.#doubt === 'none' && this.#remainingMs < neededMs;
-  }
-
   /** Undefined once the deadline has passed. */
   async #inTime<Value>(pending: Value | Promise<Value>): Promise<Value | undefined> {
     const value = pending instanceof Promise ? await within(this.#remainingMs, pending) : pending;
     return this.#remainingMs > 0 ? value : undefined;
-  }
-
-  async #attempt(
-    { endpoint, state, reason }: Target,
-    credential: Credential,
-  ): Promise<Results | Failure> {
-    if (state === 'untrusted') return tlsFailed(reason);
-    let result = await this.#send(endpoint, credential);
-    if (hasStatus(result, 428)) {
-      // The reply has brought a mark.
-      this.#needsMark = true;
-      result = await this.#send(endpoint, credential);
-    }
-    const results = hasStatus(result, 200) ? resultsFrom(result.body) : undefined;
-    if (results !== undefined) return results;
-    const failure = failureFrom(result, endpoint.url);
-    if (failure.mayHaveRun) {
-      this.#doubt = this.#doubtAfterAttempt();
-      this.#owner = credential;
-      // The socket may be why, as when the request exceeds the limit of a node or a proxy.
-      if (!this.#wasOverHttps) this.#role = undefined;
-    }
-    if (failure.mayHaveRun || this.#pipeline.baton === undefined) {
-      this.#held?.leave();
-      this.#held = undefined;
-    }
-    return failure;
-  }
-
-  async #send(endpoint: Endpoint, credential: Credential): Promise<Reply | Loss> {
-    const isRepeat = this.#doubt !== 'none';
-    // A repeat needs a mark from before the attempt that it repeats.
-    if (!isRepeat && this.#needsMark) this.#mark = this.#session.recentMark;
-    this.#attemptCount += 1;
-    const attempt = {
-      key: this.#key,
-      number: this.#attemptCount,
-      timeoutMs: Math.max(1, Math.floor(this.#remainingMs)),
-      mark: this.#mark,
-      isRepeat,
-      body: this.#pipeline.body,
-    };
-    const socket = this.#socketAt(endpoint, credential);
-    this.#wasOverHttps = socket === undefined;
-    const exchange = socket?.send(attempt) ?? endpoint.send(requestOf(attempt, credential));
-    const result = await this.#wait(endpoint, exchange);
-    if (result.kind === 'reply') this.#session.noteMark(result);
-    return result;
   }
 
   #socketAt(endpoint: Endpoint, credential: Credential): CallSocket | undefined {
@@ -239,13 +225,6 @@ export class Call {
       role && this.#session.sockets.take(role, endpoint, credential, this.#pipeline.body);
     if (role !== 'shared') this.#held = socket;
     return socket;
-  }
-
-  /** The route commits a transaction only with `close`, and other writes only with a mark. */
-  #doubtAfterAttempt(): Doubt {
-    const { baton, purpose } = this.#pipeline;
-    if (baton !== undefined) return purpose === 'commit' ? 'data' : 'transaction';
-    return this.#mark === undefined ? 'none' : 'data';
   }
 
   /**
@@ -270,9 +249,11 @@ export class Call {
     }
   }
 
-  #afterResults(results: Results, endpoint: Endpoint, credential: Credential): Outcome {
+  #afterResults(results: Results): Outcome {
+    const { target, credential } = this.#preparedWay;
     const role = this.#role;
-    if (role && this.#wasOverHttps) this.#session.sockets.noteUse(role, endpoint, credential);
+    if (role && this.#wasOverHttps)
+      this.#session.sockets.noteUse(role, target.endpoint, credential);
     const socket = this.#held;
     this.#held = undefined;
     this.#owner = undefined;
@@ -284,25 +265,6 @@ export class Call {
     socket?.release();
     if (!goesOn || conflictIn(results) !== undefined) return results;
     // `@libsql/client` would run the rest of the transaction on a new stream.
-    return this.#mark === undefined ? transactionClosed(dropped) : outcomeUnknown(dropped);
-  }
-
-  #afterRefusal(refusal: Failure): CallError {
-    // With these the cluster speaks of all attempts.
-    const isOutcome =
-      refusal.code === 'OUTCOME_UNKNOWN' ||
-      (refusal.code === 'TRANSACTION_CLOSED' && this.#pipeline.purpose === 'commit');
-    return this.#doubt === 'data' && !isOutcome ? outcomeUnknown(refusal) : refusal;
-  }
-
-  #afterTimeout(last: CallError): CallError {
-    if (this.#doubt === 'data') return outcomeUnknown(last);
-    return this.#pipeline.baton === undefined ? notApplied(last) : transactionClosed(last);
+    return this.#attempt?.mark === undefined ? transactionClosed(dropped) : outcomeUnknown(dropped);
   }
 }
-
-const hasStatus = <Status extends number>(
-  result: Reply | Loss,
-  status: Status,
-): result is Reply & { readonly status: Status } =>
-  result.kind === 'reply' && result.status === status;

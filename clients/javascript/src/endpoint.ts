@@ -9,6 +9,7 @@ import type { ClientRequest, OutgoingHttpHeaders } from 'node:http';
 import { Agent, request as httpsRequest } from 'node:https';
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
+import { type Attempt as AttemptHead, headersOf } from '../../../src/base/repeat-rule.ts';
 import type { Credential } from './credentials.ts';
 import type { Tls } from './pem.ts';
 import { Stopwatch } from './time.ts';
@@ -36,29 +37,15 @@ export interface HttpRequest {
 }
 
 /** One attempt at a call, over either transport. */
-export interface Attempt {
-  readonly key: string;
-  /** From 1. */
-  readonly number: number;
-  /** Until the call's deadline. */
-  readonly timeoutMs: number;
-  readonly mark: string | undefined;
-  /** An earlier attempt may have run. */
-  readonly isRepeat: boolean;
+export interface Attempt extends AttemptHead {
   readonly body: string;
 }
 
 /** An attempt as a request of HTTPS. */
 export const requestOf = (attempt: Attempt, { token, tls }: Credential): HttpRequest => {
-  const headers: Record<string, string> = {
-    'content-type': 'application/json',
-    'idempotency-key': attempt.key,
-    'stockade-attempt': String(attempt.number),
-    'stockade-timeout-ms': String(attempt.timeoutMs),
-  };
+  const headers = headersOf(attempt);
+  headers['content-type'] = 'application/json';
   if (token !== undefined) headers['authorization'] = `Bearer ${token}`;
-  if (attempt.mark !== undefined) headers['stockade-mark'] = attempt.mark;
-  if (attempt.isRepeat) headers['stockade-repeat'] = '1';
   return { path: '/v3/repeatable', tls, headers, body: attempt.body };
 };
 

@@ -3,8 +3,8 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { CallError } from '../../../src/base/repeat-rule.ts';
 import type { Outcome } from './call.ts';
-import type { CallError } from './failure.ts';
 import { errorsOf } from './pipeline.ts';
 
 const retryableCodes: ReadonlySet<unknown> = new Set([

@@ -1,6 +1,7 @@
 // What the calls of one connection share: the way to the cluster, the login, and what makes a
 // repeat safe. docs/reference/libsql.md describes keys and marks.
 
+import { markAgeMsMax } from '../../../src/base/repeat-rule.ts';
 import type { Credential, Credentials } from './credentials.ts';
 import { Endpoint, type Reply } from './endpoint.ts';
 import { LeaderFinder } from './leader-finder.ts';
@@ -11,8 +12,6 @@ import type { CallSocket } from './socket.ts';
 import { Sockets } from './sockets.ts';
 import { Stopwatch } from './time.ts';
 
-/** A repeat needs the cluster to remember all writes since its mark, so a mark must be recent. */
-const markAgeMsMax = 10_000;
 /** An application may never end a transaction. A cluster keeps far fewer of them open. */
 const transactionsMax = 10_000;
 

@@ -3,6 +3,7 @@
 // A step is sent only when the one before has its results. After one without results no COMMIT is
 // ever sent, because a repeat of that would commit whatever is open.
 
+import { type CallError, transactionClosed } from '../../../src/base/repeat-rule.ts';
 import type {
   BatchStatement,
   InArgs,
@@ -14,7 +15,6 @@ import type {
 import type { Outcome } from './call.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import { clientClosed } from './errors.ts';
-import { type CallError, transactionClosed } from './failure.ts';
 import {
   closingPipeline,
   conflictIn,

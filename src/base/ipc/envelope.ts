@@ -24,7 +24,16 @@ const appliedValues: readonly unknown[] = [undefined, 'no', 'unknown', 'yes'];
 /** The receiver replaces an unknown code. */
 const isError = (value: unknown): boolean => {
   if (!isObject(value)) return false;
-  const { code, message, hint = '', reason = '', applied, condition, retryAfterSeconds = 0, ...others } = value;
+  const {
+    code,
+    message,
+    hint = '',
+    reason = '',
+    applied,
+    condition,
+    retryAfterSeconds = 0,
+    ...others
+  } = value;
   return (
     [code, message, hint, reason].every((text) => typeof text === 'string') &&
     appliedValues.includes(applied) &&

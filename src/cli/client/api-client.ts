@@ -28,6 +28,7 @@ export interface ApiRequest {
   readonly body?: string | Readable;
   readonly type?: string;
   readonly idempotencyKey?: string;
+  readonly headers?: Readonly<Record<string, string>>;
   /** The idle timeout; 0 disables it. */
   readonly timeoutMs?: number;
   /** Closes the connection, which fails the request. */
@@ -80,6 +81,7 @@ export class ApiClient {
       isIdleTimeout: true,
       signal,
       headers: {
+        ...request.headers,
         ...(authorization === undefined ? {} : { authorization }),
         ...(idempotencyKey === undefined ? {} : { 'idempotency-key': idempotencyKey }),
         ...(body === undefined ? {} : { 'content-type': type ?? 'application/json' }),
@@ -160,6 +162,9 @@ const connectionError = (
         cause: error,
       });
 
+/** What the routes of libSQL's protocol answer to a baton that is no longer valid. */
+const expiredStreamCodes: readonly unknown[] = ['STREAM_EXPIRED', 'TRANSACTION_CLOSED'];
+
 const codeOfStatus = (status: number): ErrorCode => {
   if (status === 401) return 'unauthenticated';
   if (status === 403) return 'permission_denied';
@@ -168,7 +173,8 @@ const codeOfStatus = (status: number): ErrorCode => {
   return status < 500 ? 'bad_request' : 'internal';
 };
 
-const responseError = (status: number, text: string): CodedError => {
+/** The error that a response with this status and body stands for. */
+export const responseError = (status: number, text: string): CodedError => {
   let parsed: Readonly<
     Partial<Record<'error' | 'code' | 'hint' | 'applied' | 'statement', unknown>>
   > = {};
@@ -187,7 +193,7 @@ const responseError = (status: number, text: string): CodedError => {
     code,
     message === '' ? `the server responded with status ${status}` : message,
     {
-      ...(parsed.code === 'STREAM_EXPIRED' && { condition: 'stream-expired' }),
+      ...(expiredStreamCodes.includes(parsed.code) && { condition: 'stream-expired' }),
       ...(typeof parsed.hint === 'string' ? { hint: parsed.hint } : {}),
       ...(parsed.applied === 'no' || parsed.applied === 'unknown'
         ? { applied: parsed.applied }

@@ -1,4 +1,4 @@
-// The messages of /db/pipeline, which are those of libSQL's protocol, Hrana.
+// The messages of /db/repeatable, which are those of libSQL's protocol, Hrana.
 import type { SqlError, SqlValue } from '#db/sqlite/connection.ts';
 import type { TransactionStatus } from '#http/hrana/stream.ts';
 import type { BoundValue } from './connection.ts';
@@ -27,7 +27,10 @@ interface BatchResult {
 export interface PipelineResponse {
   /** The token with which the next request continues the stream. Null if the stream is closed. */
   readonly baton: string | null;
-  readonly transaction: TransactionStatus;
+  /** Absent after a COMMIT that was looked up. */
+  readonly transaction?: TransactionStatus;
+  /** The pragmas and counters outside a transaction, or after it. If absent, the last ones hold. */
+  readonly state?: string;
   readonly results: readonly (
     | { readonly type: 'ok'; readonly response: { readonly result: HranaResult | BatchResult } }
     | { readonly type: 'error'; readonly error: SqlError }

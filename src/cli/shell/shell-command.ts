@@ -6,6 +6,7 @@ import { type ApiClient, withClient } from '#cli/client/api-client.ts';
 import { clientCommand } from '#cli/client/connection-options.ts';
 import { levels, type ShellConnection } from './connection.ts';
 import { type Format, type Mode, modes, setMode } from './format.ts';
+import { RepeatingSender, singleAttemptSender } from './pipeline-sender.ts';
 import { type RunDotCommand, ShellSession } from './session.ts';
 import { SingleStatements } from './single-statements.ts';
 import { addSqliteOptions } from './sqlite-options.ts';
@@ -29,7 +30,11 @@ const connect = async (client: ApiClient): Promise<ShellConnection> => {
   };
   const has = (name: string): boolean => permissions.includes(name) || permissions.includes('all');
   const mayWrite = has('execute');
-  if (has('query')) return new StreamConnection(client, mayWrite);
+  if (has('query')) {
+    const repeating = new RepeatingSender(client);
+    const sender = (await repeating.probe()) ? repeating : singleAttemptSender(client);
+    return new StreamConnection(client, mayWrite, { sender });
+  }
   // The second route needs both permissions, so its error names what is missing.
   return new SingleStatements(client, mayWrite ? '/db/execute' : '/db/request');
 };

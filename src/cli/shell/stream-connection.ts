@@ -2,6 +2,7 @@
 // savepoint that begins a transaction, and pragmas that outlive a lost transaction.
 
 import { CodedError } from '#base/errors.ts';
+import type { CallKind } from '#base/repeat-rule.ts';
 import { atOnce } from '#base/sliced.ts';
 import { type ApiClient, workTimeoutMs } from '#cli/client/api-client.ts';
 import { quoteName } from '#db/sql/names.ts';
@@ -15,23 +16,28 @@ import {
   transactionLost,
 } from './connection.ts';
 import { atomicRequest, executeRequest, type PipelineResponse, resultFrom } from './pipeline.ts';
+import { type PipelineSender, RepeatingSender } from './pipeline-sender.ts';
 import type { ShellResult } from './results.ts';
 import { temporaryNameOf, usesPreviousStatement } from './script.ts';
 import { SingleStatements } from './single-statements.ts';
 
-const path = '/db/pipeline';
-
-/** The server rolls back by itself later, so an unreachable one is not waited for. */
-const rollbackTimeoutMs = 10_000;
+/** The server rolls back by itself later, so an unreachable one is hardly waited for. */
+const rollbackTimeoutMs = 5000;
 
 const plainOptions: RunOptions = { level: 'weak' };
 const failed = (message: string): ShellResult => ({ kind: 'failed', message });
 
 const untilRollback = 'Nothing runs until ROLLBACK.';
 
+interface StreamOptions {
+  readonly sender?: PipelineSender;
+  /** The deadline of each statement. */
+  readonly timeoutMs?: number;
+}
+
 /**
- * Each response has a baton, a token with which the next request continues the stream. Two are
- * kept, so that after a lost transaction the shell can go on from the state before it.
+ * In a transaction, each response has a baton, a token with which the next request continues the
+ * stream. Outside one, each request begins a new stream from the state that the last one has left.
  */
 export class StreamConnection implements ShellConnection {
   readonly keepsState = true;
@@ -39,8 +45,12 @@ export class StreamConnection implements ShellConnection {
   limits: ReportedLimits = {};
   readonly #client: ApiClient;
   readonly #mayWrite: boolean;
-  /** The last baton outside a transaction. It carries the pragmas, and never expires. */
-  #idleBaton: string | null = null;
+  readonly #sender: PipelineSender;
+  readonly #timeoutMs: number;
+  /** The pragmas and counters. They never expire, and outlast a lost transaction. */
+  #idleState: string | undefined;
+  /** What `#idleState` becomes if the open transaction commits. */
+  #stateAfterCommit: string | undefined;
   /** The baton for the next request of the open transaction. It can be used only once. */
   #transactionBaton: string | null = null;
   /** The BEGIN and the savepoints of the open transaction, as the user has typed them. */
@@ -48,7 +58,9 @@ export class StreamConnection implements ShellConnection {
   /** The names that the transaction may have given to TEMP tables and views. */
   readonly #temporaryNames = new Set<string>();
 
-  constructor(client: ApiClient, mayWrite: boolean) {
+  constructor(client: ApiClient, mayWrite: boolean, options: StreamOptions = {}) {
+    this.#sender = options.sender ?? new RepeatingSender(client);
+    this.#timeoutMs = options.timeoutMs ?? workTimeoutMs;
     this.#client = client;
     this.#mayWrite = mayWrite;
   }
@@ -62,7 +74,11 @@ export class StreamConnection implements ShellConnection {
     if (sql.kind === 'commit' && this.transaction === 'open') return this.#commit();
     const name = this.transaction === 'open' ? temporaryNameOf(statement) : undefined;
     if (name !== undefined) this.#temporaryNames.add(name);
-    const result = await this.#send(executeRequest(statement), options);
+    const result = await this.#send(
+      executeRequest(statement),
+      options,
+      sql.kind === 'read' ? 'read' : 'write',
+    );
     const isTooLarge = result.kind === 'failed' && result.code === 'RESPONSE_TOO_LARGE';
     const isPlainRead = sql.kind === 'read' && this.transaction === 'none';
     // BLOBs and whole reals take fewer bytes in the JSON of /db/query, so they may fit. That runs
@@ -94,7 +110,7 @@ export class StreamConnection implements ShellConnection {
   async #begin(statement: string, options: RunOptions): Promise<ShellResult> {
     this.#temporaryNames.clear();
     const request = executeRequest(this.#mayWrite ? statement : 'BEGIN READONLY');
-    return this.#send(request, options, 'open');
+    return this.#send(request, options, 'begin');
   }
 
   async #commit(): Promise<ShellResult> {
@@ -109,7 +125,7 @@ export class StreamConnection implements ShellConnection {
       if (this.transaction === 'lost') return found;
     }
     try {
-      return await this.#send(executeRequest('COMMIT'), plainOptions, 'none');
+      return await this.#send(executeRequest('COMMIT'), plainOptions, 'commit');
     } catch (error) {
       if (!(error instanceof CodedError) || !mayHaveRun(error)) throw error;
       const hint = `The transaction may or may not have been committed. ${untilRollback}`;
@@ -133,11 +149,18 @@ export class StreamConnection implements ShellConnection {
     this.#transactionBaton = null;
     this.transaction = 'lost';
     if (baton === null) return;
-    const body = JSON.stringify({ baton, requests: [executeRequest('ROLLBACK')] });
-    const response = await this.#post({ path, body, timeoutMs: rollbackTimeoutMs }).catch(
-      () => undefined,
-    );
-    if (response?.transaction.state === 'none') this.#idleBaton = response.baton ?? this.#idleBaton;
+    const response = await this.#sender
+      .send({
+        ...plainOptions,
+        kind: 'step',
+        baton,
+        state: undefined,
+        requests: [executeRequest('ROLLBACK')],
+        timeoutMs: Math.min(rollbackTimeoutMs, this.#timeoutMs),
+      })
+      .catch(() => undefined);
+    if (response?.transaction?.state === 'none')
+      this.#idleState = response.state ?? this.#idleState;
   }
 
   /** As in SQLite, SAVEPOINT outside a transaction begins one, and its RELEASE commits. */
@@ -157,50 +180,59 @@ export class StreamConnection implements ShellConnection {
   }
 
   /**
-   * Sends one request on the stream, and updates `transaction` and the batons from the response.
-   * @param expected the state after the request, if it succeeds
+   * Sends one request on the stream, and updates `transaction` and the state from the response.
    * @throws CodedError if the request fails as a whole. A transaction is then `lost`, because the
    *   baton for its next request would have been in the response.
    */
   async #send(
     request: object,
     { level, signal } = plainOptions,
-    expected = this.transaction,
+    purpose: 'read' | 'write' | 'begin' | 'commit' = 'write',
   ): Promise<ShellResult> {
-    const isTransactional = this.transaction === 'open' || expected === 'open';
-    const baton = this.transaction === 'open' ? this.#transactionBaton : this.#idleBaton;
-    const body = JSON.stringify({ baton, requests: [request], plain_values: true });
+    const isOpen = this.transaction === 'open';
+    const isTransactional = isOpen || purpose === 'begin';
+    const kindWhileIdle: CallKind = purpose === 'write' ? 'write' : 'read';
+    const kindWhileOpen: CallKind = purpose === 'commit' ? 'commit' : 'step';
     let response: PipelineResponse;
     try {
-      response = await this.#post({ path: `${path}?level=${level}`, body, signal });
+      response = await this.#sender.send({
+        kind: isOpen ? kindWhileOpen : kindWhileIdle,
+        baton: isOpen ? this.#transactionBaton : null,
+        state: this.#idleState,
+        requests: [request],
+        timeoutMs: this.#timeoutMs,
+        level,
+        signal,
+      });
     } catch (error) {
       if (!isTransactional || !(error instanceof CodedError)) throw error;
       await this.#abandon();
       const hint = `The transaction was rolled back. ${untilRollback}`;
       const message =
         error.details.condition === 'stream-expired'
-          ? 'the transaction was idle for too long, or the leader has changed'
+          ? 'the transaction was idle for too long, a response was lost, or the leader has changed'
           : error.message;
-      throw new CodedError(error.code, message, { hint, cause: error });
+      throw new CodedError(error.code, message, { ...error.details, hint, cause: error });
     }
     const result = resultFrom(response);
-    const { state, ...limits } = response.transaction;
+    const { state, ...limits } = response.transaction ?? { state: 'none' };
     // The shell must not wrongly believe that it is outside a transaction, or the next statements
     // would commit at once. So a transaction ends cleanly only if this request was meant to end it,
     // and one that the server reports as open counts even if the shell did not expect it.
-    const hasEndedAsExpected = state === 'none' && expected === 'none';
+    const hasEndedAsExpected = state === 'none' && purpose === 'commit' && result.kind !== 'failed';
     const isOutsideTransaction = isTransactional ? hasEndedAsExpected : state !== 'open';
     if (isOutsideTransaction) {
-      // A write with an unknown outcome closes the stream, and returns no baton. Without the
-      // previous one, the next statement would start a new stream, and lose the pragmas.
-      if (state === 'none') this.#idleBaton = response.baton ?? this.#idleBaton;
+      // No state follows a COMMIT or a write with an unknown outcome, which close the stream.
+      const lastState = isOpen ? this.#stateAfterCommit : this.#idleState;
+      if (state === 'none') this.#idleState = response.state ?? lastState;
       this.#transactionBaton = null;
       this.transaction = 'none';
       return result;
     }
     this.#transactionBaton = response.baton;
     if (state !== 'open' || response.baton === null) return this.#lose(result);
-    if (this.transaction === 'none') {
+    this.#stateAfterCommit = response.state ?? (isOpen ? this.#stateAfterCommit : this.#idleState);
+    if (!isOpen) {
       this.limits = limits;
       this.#levels = [controlFrom('BEGIN')];
     }
@@ -214,19 +246,10 @@ export class StreamConnection implements ShellConnection {
     if (result.kind !== 'failed') throw transactionLost();
     return { ...result, message: `${result.message}\n  ${untilRollback}` };
   }
-
-  async #post(request: Parameters<ApiClient['request']>[0]): Promise<PipelineResponse> {
-    try {
-      return JSON.parse(
-        await this.#client.request({ timeoutMs: workTimeoutMs, ...request }),
-      ) as PipelineResponse;
-    } catch (error) {
-      if (error instanceof CodedError) throw error;
-      throw new CodedError('unreachable', 'the response was cut short', { cause: error });
-    }
-  }
 }
 
-/** Whether the server may have run a request that failed as a whole, as with a proxy's 5xx. */
-export const mayHaveRun = ({ code }: CodedError): boolean =>
-  code === 'unreachable' || code === 'internal' || code === 'not_ready';
+/** Whether the server may have applied a request that failed as a whole, as with a proxy's 5xx. */
+export const mayHaveRun = ({ code, details: { applied } }: CodedError): boolean =>
+  applied === undefined
+    ? code === 'unreachable' || code === 'internal' || code === 'not_ready'
+    : applied !== 'no';

@@ -2,7 +2,7 @@
 // transactions. Conditions in the batch make it fail unless it does what its dialog has shown.
 import { markAsOwn } from '#console/sql/own-queries.ts';
 import type { WireError } from './hrana.ts';
-import { sendRepeatably } from './repeatable.ts';
+import { sendPipeline } from './repeatable.ts';
 import { ApiError } from './session.ts';
 import { describeWriteFailure, statementErrorFrom } from './stream.ts';
 
@@ -46,9 +46,9 @@ export const runEdit = async <const Name extends string>(
     typeof step === 'string' ? step : assertionOf(step.holds),
   );
   try {
-    const { body } = await sendRepeatably<{ readonly results: readonly [BatchResult] }>(
+    const body = await sendPipeline<{ readonly results: readonly [BatchResult] }>(
       { baton: null, requests: [atomicBatchOf(statements), { type: 'close' }] },
-      { mark: null, effect: 'write', signal: AbortSignal.timeout(editTimeoutMs) },
+      { kind: 'write', timeoutMs: editTimeoutMs, signal: AbortSignal.timeout(editTimeoutMs) },
     );
     const [result] = body.results;
     const errors = result.type === 'error' ? [result.error] : result.response.result.step_errors;

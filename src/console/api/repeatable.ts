@@ -1,73 +1,27 @@
-// Sends a pipeline until its outcome is known. All attempts have one key, so the cluster applies a
-// write once. See "Repeating requests" in docs/reference/libsql.md.
-import { ApiError, notResponding, request } from './session.ts';
+// Sends a pipeline until its outcome is known, so that the cluster applies a write once.
+import { FetchSender, type SendOptions } from './fetch-sender.ts';
+import { ApiError, respond } from './session.ts';
 
-export interface Pipeline {
+interface Pipeline {
   readonly baton: string | null;
   readonly requests: readonly object[];
 }
 
-export interface Reply<Body> {
-  readonly body: Body;
-  /** For the next pipeline. */
-  readonly mark: string | null;
-}
+const post = (init: RequestInit): Promise<Response> => respond('/v3/repeatable', init);
 
-interface Options {
-  /** From an earlier reply, if there is one. */
-  readonly mark: string | null;
-  /** What the pipeline can make durable. A write needs a mark for that, and a COMMIT does not. */
-  readonly effect: 'none' | 'write' | 'commit';
-  readonly signal: AbortSignal;
-}
+const sender = new FetchSender(post);
 
-/** No repeat begins later than this after the first failure. */
-const repeatMsMax = 30_000;
-/** The pause before a repeat doubles from the first to the second. */
-const [pauseMsMin, pauseMsMax] = [25, 1000];
-
-const post = (pipeline: Pipeline, headers: Record<string, string>, init: RequestInit) =>
-  request('/v3/repeatable', { ...init, method: 'POST', headers, body: JSON.stringify(pipeline) });
-
-/**
- * Repeats until there is a reply, a final refusal, or `signal` aborts.
- *
- * @throws ApiError whose `applied` is true of all attempts
- */
-export const sendRepeatably = async <Body>(
+/** @throws ApiError whose `applied` is true of all attempts */
+export const sendPipeline = async <Body extends { readonly results: unknown }>(
   pipeline: Pipeline,
-  { mark, effect, signal }: Options,
-): Promise<Reply<Body>> => {
-  const key = crypto.randomUUID();
-  let mayHaveRun = false;
-  let untilMs: number | undefined;
-  for (let attempt = 1; ; attempt++) {
-    const headers = {
-      'idempotency-key': key,
-      'stockade-attempt': String(attempt),
-      ...(mark !== null && { 'stockade-mark': mark }),
-      ...(mayHaveRun && { 'stockade-repeat': '1' }),
-    };
-    let failure: ApiError;
-    try {
-      const response = await post(pipeline, headers, { signal });
-      return { body: await response.json(), mark: response.headers.get('stockade-mark') };
-    } catch (error) {
-      failure = error instanceof ApiError ? error : notResponding();
-    }
-    mayHaveRun ||= failure.applied !== 'no' && (effect !== 'write' || mark !== null);
-    // A repeat needs a mark from before the attempt that it repeats.
-    if (!mayHaveRun) mark = failure.mark ?? mark;
-    if (failure.code === 'MARK_REQUIRED' && attempt === 1) continue;
-    untilMs ??= Date.now() + repeatMsMax;
-    if (!failure.retry || signal.aborted || Date.now() > untilMs) {
-      const isRolledBack = effect === 'commit' && failure.code === 'TRANSACTION_CLOSED';
-      const applied = mayHaveRun && effect !== 'none' && !isRolledBack ? 'unknown' : 'no';
-      throw new ApiError(failure.status, failure.message, { code: failure.code, applied });
-    }
-    const pauseMs = Math.min(pauseMsMin * 2 ** attempt, pauseMsMax);
-    await new Promise((resolve) => setTimeout(resolve, pauseMs));
-  }
+  options: SendOptions,
+): Promise<Body> => {
+  const outcome = await sender.send<Body>(pipeline, options);
+  if ('results' in outcome) return outcome;
+  const { error, cause, status } = outcome;
+  const applied = error.code === 'OUTCOME_UNKNOWN' ? 'unknown' : 'no';
+  const message = status === 0 ? cause.message : `${cause.code}: ${cause.message}`;
+  throw new ApiError(status, message, { code: cause.code, applied });
 };
 
 const rollbackTimeoutMs = 5000;
@@ -85,5 +39,6 @@ export const rollBack = async (baton: string, isUsed: boolean): Promise<void> =>
     ...(isUsed && { 'stockade-repeat': '1' }),
   };
   const init = { keepalive: true, signal: AbortSignal.timeout(rollbackTimeoutMs) };
-  await post({ baton, requests: [{ type: 'close' }] }, headers, init).catch(() => undefined);
+  const body = JSON.stringify({ baton, requests: [{ type: 'close' }] });
+  await post({ ...init, method: 'POST', headers, body }).catch(() => undefined);
 };

@@ -1,6 +1,7 @@
 // The login, and requests to the public API on its behalf. The server keeps no session: every
 // request carries the credential, so a login ends as soon as that is revoked.
 import { signal } from '@preact/signals';
+import { notRespondingMessage } from './fetch-sender.ts';
 
 export interface TableRules {
   readonly read: readonly string[];
@@ -60,26 +61,18 @@ export class ApiError extends Error {
   readonly code: string;
   /** Whether a write took effect. Only the server can say that it did not. */
   readonly applied: string;
-  /** Whether another attempt at `/v3/repeatable` may succeed. */
-  readonly retry: boolean;
-  /** The header `Stockade-Mark`. */
-  readonly mark: string | null;
 
   constructor(status: number, message: string, details: ErrorDetails = {}) {
     super(message);
     this.status = status;
     this.code = details.code ?? '';
     this.applied = details.applied ?? 'unknown';
-    // Otherwise the response is missing, or is a proxy's.
-    this.retry = details.retry ?? (status === 0 || status === 408 || status >= 500);
-    this.mark = details.mark ?? null;
   }
 }
 
-type ErrorDetails = Partial<Pick<ApiError, 'code' | 'applied' | 'retry' | 'mark'>>;
+type ErrorDetails = Partial<Pick<ApiError, 'code' | 'applied'>>;
 
-export const notResponding = (): ApiError => new ApiError(0, 'This node is not responding.');
-
+/** Resolves for any status. @throws ApiError */
 const send = async (path: string, authorization: string, init: RequestInit): Promise<Response> => {
   const type = init.body instanceof Blob ? 'application/octet-stream' : 'application/json';
   const headers = new Headers(init.headers);
@@ -87,37 +80,47 @@ const send = async (path: string, authorization: string, init: RequestInit): Pro
   if (authorization !== '') headers.set('authorization', authorization);
   // The page's own URL may contain credentials, which fetch refuses.
   const url = location.origin + path;
-  const response = await fetch(url, { ...init, headers, redirect: 'error' }).catch(() => {
-    throw notResponding();
-  });
-  if (response.ok) return response;
-  const body: ErrorDetails & { error?: string } = await response.json().catch(() => ({}));
-  throw new ApiError(response.status, body.error ?? `The request failed with ${response.status}.`, {
-    ...body,
-    mark: response.headers.get('stockade-mark'),
+  return await fetch(url, { ...init, headers, redirect: 'error' }).catch(() => {
+    throw new ApiError(0, notRespondingMessage);
   });
 };
 
 /** @throws ApiError */
-export const request = async (path: string, init: RequestInit = {}): Promise<Response> => {
+const successful = async (response: Response): Promise<Response> => {
+  if (response.ok) return response;
+  const body: ErrorDetails & { error?: string } = await response.json().catch(() => ({}));
+  const { status } = response;
+  throw new ApiError(status, body.error ?? `The request failed with ${status}.`, body);
+};
+
+/** As a node would refuse a request without a login. */
+const notLoggedIn = (): Response => {
+  const message = 'You are not logged in.';
+  const body = { error: message, message, code: 'UNAUTHORIZED', applied: 'no', retry: false };
+  return Response.json(body, { status: 401 });
+};
+
+/** Resolves for any status. @throws ApiError if there is no response */
+export const respond = async (path: string, init: RequestInit): Promise<Response> => {
   if (login !== undefined && Date.now() >= login.expiresMs) logOut('Your login has expired.');
   const current = login;
-  if (current === undefined) throw new ApiError(401, 'You are not logged in.', { applied: 'no' });
-  try {
-    return await send(path, current.authorization, init);
-  } catch (error) {
-    if (error instanceof ApiError && error.status === 401 && login === current)
-      await checkLogin(current);
-    throw error;
-  }
+  if (current === undefined) return notLoggedIn();
+  const response = await send(path, current.authorization, init);
+  if (response.status === 401 && login === current) await checkLogin(current);
+  return response;
 };
+
+/** @throws ApiError */
+export const request = async (path: string, init: RequestInit = {}): Promise<Response> =>
+  successful(await respond(path, init));
 
 export const getJson = async <Body>(path: string, signal: AbortSignal): Promise<Body> =>
   (await request(path, { signal })).json();
 
 const whoami = async ({ authorization }: Login): Promise<Identity> => {
   const signal = AbortSignal.timeout(loginTimeoutMs);
-  const user: Identity = await (await send('/whoami', authorization, { signal })).json();
+  const response = await successful(await send('/whoami', authorization, { signal }));
+  const user: Identity = await response.json();
   if (user.permissions.some((name) => name === 'ui' || name === 'all')) return user;
   throw new ApiError(403, `${user.user} lacks the permission ui, which the console needs.`);
 };

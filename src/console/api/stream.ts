@@ -1,4 +1,5 @@
 // Runs statements that may write, each of which is applied at most once.
+import type { CallKind } from '#base/repeat-rule.ts';
 import type { StatementKind } from '#console/sql/script.ts';
 import {
   columnsFrom,
@@ -10,7 +11,7 @@ import {
   type WireError,
   type WireValue,
 } from './hrana.ts';
-import { rollBack, sendRepeatably } from './repeatable.ts';
+import { rollBack, sendPipeline } from './repeatable.ts';
 import { ApiError } from './session.ts';
 
 type ExecuteResult =
@@ -63,7 +64,6 @@ export class ClientStream {
   readonly #graceOver = new AbortController();
   /** The pragmas and counters. See "Scripts on this route" in docs/reference/libsql.md. */
   #state = 'initial';
-  #mark: string | null = null;
   #transaction: { readonly baton: string; isUsed: boolean } | undefined;
   #rollback = Promise.resolve();
 
@@ -91,8 +91,8 @@ export class ClientStream {
     const isRead = statement.kind === 'read';
     if (transaction === undefined) {
       if (isRead) return await runRead(sql, this.#cancelled, { state: this.#state });
-      const effect = statement.kind === 'write' ? 'write' : 'none';
-      return await this.#send(`s~${this.#state}`, sql, effect, this.#graceOver.signal);
+      const kind = statement.kind === 'write' ? 'write' : 'read';
+      return await this.#send(`s~${this.#state}`, sql, kind, this.#graceOver.signal);
     }
     if (statement.kind === 'commit') {
       this.#transaction = undefined;
@@ -110,7 +110,7 @@ export class ClientStream {
       }
     }
     transaction.isUsed = true;
-    const outcome = await this.#send(transaction.baton, sql, 'none', this.#cancelled);
+    const outcome = await this.#send(transaction.baton, sql, 'step', this.#cancelled);
     if (!isRead || outcome.rows.length <= resultRowsMax) return outcome;
     return { ...outcome, rows: outcome.rows.slice(0, resultRowsMax), isTruncated: true };
   }
@@ -123,22 +123,13 @@ export class ClientStream {
     return this.#rollback;
   }
 
-  async #send(
-    baton: string,
-    sql: string,
-    effect: 'none' | 'write' | 'commit',
-    signal: AbortSignal,
-  ): Promise<Outcome> {
-    const requests = [execute(sql), { type: effect === 'commit' ? 'close' : 'get_autocommit' }];
-    const { body, mark } = await sendRepeatably<Results>(
-      { baton, requests },
-      { mark: this.#mark, effect, signal },
-    );
+  async #send(baton: string, sql: string, kind: CallKind, signal: AbortSignal): Promise<Outcome> {
+    const requests = [execute(sql), { type: kind === 'commit' ? 'close' : 'get_autocommit' }];
+    const body = await sendPipeline<Results>({ baton, requests }, { kind, signal });
     const isOpen = body.results[1].response?.is_autocommit === false;
     this.#transaction = isOpen && body.baton ? { baton: body.baton, isUsed: false } : undefined;
     this.#state = body.state ?? this.#state;
-    this.#mark = mark;
-    return outcomeFrom(body, effect !== 'none');
+    return outcomeFrom(body, kind === 'write' || kind === 'commit');
   }
 }
 

@@ -1,4 +1,4 @@
-// The two ways to send a repeatable pipeline (repeatable.ts): a request, and a call on a WebSocket.
+// The ways to send a repeatable pipeline (repeatable.ts): a request, and a call on a WebSocket.
 //
 // They are routes of their own, because a server that ignored the key would write twice.
 
@@ -10,9 +10,11 @@ import { andThen } from '#base/io/awaitable.ts';
 import { closedObject } from '#base/json/shapes.ts';
 import { empty } from '#http/openapi/schemas.ts';
 import { prepareError, stoppingError } from '#http/plugins/errors.ts';
+import { querySchema } from '#http/query-parameters.ts';
 import { inSlices } from '#service/time-slices.ts';
 import { callSocketPath, callSubprotocol } from './call-messages.ts';
 import { CallSocket } from './call-socket.ts';
+import type { Defaults } from './data-client.ts';
 import {
   currentMark,
   keySchema,
@@ -23,7 +25,15 @@ import {
   repeatableBody,
   serveRepeatable,
 } from './repeatable.ts';
-import { config, failed, HttpExchange, pipelineResults, type Sending, sendJson } from './serve.ts';
+import {
+  config,
+  failed,
+  HttpExchange,
+  pipelineResults,
+  type Sending,
+  sendJson,
+  transactionStatus,
+} from './serve.ts';
 
 const wholeNumber = (description: string) =>
   Type.Optional(Type.String({ description, title: 'a whole number', pattern: '^[0-9]{1,16}$' }));
@@ -60,6 +70,19 @@ const schema = {
   },
 };
 
+const shellSchema = {
+  ...schema,
+  summary: "Like /v3/repeatable, on a stream that has the cluster's defaults, for the shell.",
+  querystring: querySchema('level', 'timeout'),
+  response: {
+    200: closedObject(
+      { ...schema.response[200].properties, transaction: Type.Optional(transactionStatus) },
+      { description: 'One result for each request, and the state of the transaction after them.' },
+    ),
+    default: refused,
+  },
+};
+
 const socketSchema = {
   summary: 'Opens a WebSocket for the requests of /v3/repeatable.',
   response: { 101: empty(`It has the subprotocol ${callSubprotocol}.`), default: refused },
@@ -71,19 +94,14 @@ export const repeatableRoutes: FastifyPluginAsyncTypebox = async (app) => {
     new RepeatableRequest(reply).fail(error, false),
   );
 
-  app.post('/v3/repeatable', { config, schema }, (request, reply) => {
-    const { body, headers: sent, state } = request;
-    const fields = {
-      key: sent['idempotency-key'],
-      mark: sent['stockade-mark'],
-      isRepeat: sent['stockade-repeat'] !== undefined,
-      number: numberFrom(sent['stockade-attempt']),
-      timeoutMs: numberFrom(sent['stockade-timeout-ms']),
-    };
-    return andThen(inSlices(state.user, pipelineFrom(body)), (pipeline) =>
-      serveRepeatable(new RepeatableRequest(reply), fields, pipeline),
-    );
-  });
+  app.post('/v3/repeatable', { config, schema }, (request, reply) =>
+    serveRequest(new RepeatableRequest(reply), request.headers, request.body),
+  );
+
+  const shellRoute = { config: { ...config, runsSql: true }, schema: shellSchema };
+  app.post('/db/repeatable', shellRoute, (request, reply) =>
+    serveRequest(new RepeatableRequest(reply, 'cluster'), request.headers, request.body),
+  );
 
   app.route({
     method: 'GET',
@@ -94,6 +112,23 @@ export const repeatableRoutes: FastifyPluginAsyncTypebox = async (app) => {
     handler: () => Promise.reject(wrongHandshake()),
     wsHandler: (socket, request) => void new CallSocket(socket, request),
   });
+};
+
+const serveRequest = (
+  exchange: RepeatableRequest,
+  sent: Type.Static<typeof headers>,
+  body: Type.Static<typeof repeatableBody>,
+) => {
+  const fields = {
+    key: sent['idempotency-key'],
+    mark: sent['stockade-mark'],
+    isRepeat: sent['stockade-repeat'] !== undefined,
+    number: numberFrom(sent['stockade-attempt']),
+    timeoutMs: numberFrom(sent['stockade-timeout-ms']),
+  };
+  return andThen(inSlices(exchange.request.state.user, pipelineFrom(body)), (pipeline) =>
+    serveRepeatable(exchange, fields, pipeline),
+  );
 };
 
 const numberFrom = (header: string | undefined): number | undefined =>
@@ -113,6 +148,13 @@ const checkHandshake = ({ headers: sent, server, state }: FastifyRequest): void 
 };
 
 class RepeatableRequest extends HttpExchange implements RepeatableExchange {
+  readonly defaults: Defaults;
+
+  constructor(reply: FastifyReply, defaults: Defaults = 'libsql') {
+    super(reply);
+    this.defaults = defaults;
+  }
+
   get startedMs(): number {
     return this.request.state.startedMs;
   }

@@ -15,6 +15,7 @@ import { isDenial } from '#service/caller.ts';
 import { splitSql } from '#service/sql-text.ts';
 import { Attempt, DeadlineMissed, Interrupted, isTransient, OutcomeUnknown } from './attempt.ts';
 import { type Baton, formatBaton, type IdleState, parseBaton } from './batons.ts';
+import type { Defaults } from './data-client.ts';
 import { hasEnded } from './failures.ts';
 import {
   Failure,
@@ -75,6 +76,8 @@ export function* pipelineFrom(body: Type.Static<typeof repeatableBody>): Sliced<
 export interface RepeatableExchange extends Exchange {
   readonly startedMs: number;
   readonly socketSide?: SocketSide;
+  /** With `cluster`, the client is the shell, which is also told the state of its transaction. */
+  readonly defaults?: Defaults;
   /** Called when the attempt fails, although a part of its body may have been sent. */
   breakOff(): void;
   /** Sends the `refusalOf` an error. */
@@ -124,7 +127,9 @@ export const serveRepeatable = async (
   });
   try {
     requireLog(exchange.request);
-    if (baton === undefined) await run(exchange, attempt, pipeline, start, start !== null);
+    // The shell cannot name its first state, because that depends on the cluster.
+    const reportsState = start !== null || exchange.defaults === 'cluster';
+    if (baton === undefined) await run(exchange, attempt, pipeline, start, reportsState);
     else await (isRepeat ? repeatWithBaton : continueStream)(exchange, attempt, pipeline, baton);
   } catch (error) {
     const { stoppedBy = error, mayBeApplied } = attempt;
@@ -196,7 +201,8 @@ const run = (
     exchange.breakOff();
     throw attempt.stoppedBy;
   };
-  const opening = { baton, mayBeExpired, attempt, guardsReplace, readsPlainValues };
+  const { defaults = 'libsql' } = exchange;
+  const opening = { baton, mayBeExpired, defaults, attempt, guardsReplace, readsPlainValues };
   return serve(exchange, opening, (interpreter, stream) => {
     exchange.socketSide?.watch(stream);
     return andThen(
@@ -226,6 +232,19 @@ interface Continuation {
 
 /** Returns the members of the response that follow its results. */
 const suspend = (
+  exchange: RepeatableExchange,
+  stream: Stream,
+  reportsState: boolean,
+): Awaitable<string> => {
+  if (exchange.defaults !== 'cluster') return continuationMembers(exchange, stream, reportsState);
+  const status = `"transaction":${JSON.stringify(stream.transactionStatus)}`;
+  return andThen(
+    continuationMembers(exchange, stream, reportsState),
+    (rest) => `${status},${rest}`,
+  );
+};
+
+const continuationMembers = (
   { request, socketSide }: RepeatableExchange,
   stream: Stream,
   reportsState: boolean,

@@ -6,7 +6,7 @@ import type { FastifyReply } from 'fastify';
 import * as Type from 'typebox';
 import { isErrorCode } from '#base/errors.ts';
 import { andThen } from '#base/io/awaitable.ts';
-import { closedObject, count } from '#base/json/shapes.ts';
+import { closedObject } from '#base/json/shapes.ts';
 import { firstChunkBytes } from '#base/limits.ts';
 import type { Sliced } from '#base/sliced.ts';
 import { statusOf } from '#http/error-response.ts';
@@ -40,6 +40,7 @@ import {
   sendFailure,
   serve,
   streamExpired,
+  transactionStatus,
 } from './serve.ts';
 import { ExpiredBaton, type Stream } from './stream.ts';
 
@@ -66,14 +67,9 @@ const pipelineSchema = {
   body: pipelineBody,
   response: { 200: pipelineResults, default: failed },
 };
-const transactionStatus = closedObject({
-  state: Type.Enum(['none', 'open', 'ended']),
-  idle_ms: Type.Optional(count()),
-  total_ms: Type.Optional(count()),
-  block_ms: Type.Optional(count()),
-});
 const shellSchema = {
-  summary: "Runs Hrana's requests on a stream that has the cluster's defaults, for the shell.",
+  summary:
+    "Runs Hrana's requests on a stream that has the cluster's defaults, for the shell of 2.0.",
   querystring: querySchema('level', 'timeout'),
   body: ownPipelineBody,
   response: {

@@ -4,7 +4,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import * as Type from 'typebox';
 import type { Awaitable } from '#base/io/awaitable.ts';
-import { closedObject, nullable } from '#base/json/shapes.ts';
+import { closedObject, count, nullable } from '#base/json/shapes.ts';
 import { firstChunkBytes } from '#base/limits.ts';
 import { sendStream } from '#http/plugins/responses.ts';
 import type { Charge } from '#service/memory-account.ts';
@@ -28,6 +28,14 @@ export const pipelineResults = closedObject(
   { baton: nullable(Type.String()), base_url: Type.Null(), results: Type.Array(Type.Object({})) },
   { description: "One result for each request, as in Hrana's specification." },
 );
+
+/** What the shell is told about its transaction. */
+export const transactionStatus = closedObject({
+  state: Type.Enum(['none', 'open', 'ended']),
+  idle_ms: Type.Optional(count()),
+  total_ms: Type.Optional(count()),
+  block_ms: Type.Optional(count()),
+});
 
 export const streamExpired = new Failure(
   'STREAM_EXPIRED',

@@ -137,7 +137,10 @@ test('IPC-01 a message that fits no call costs the child', () => {
     [{ id: 0, result: -1 }, /a malformed reply to durableIndex/],
     [{ id: 0, result: 2n ** 60n }, /a malformed reply to durableIndex/],
     [{ method: 'constructor' }, /an unknown call/],
-    [{ method: 'failed', request: { ...error, code: 'none', hint: '', isDamaged: false } }, /a malformed call/],
+    [
+      { method: 'failed', request: { ...error, code: 'none', hint: '', isDamaged: false } },
+      /a malformed call/,
+    ],
   ] as const) {
     const fake = connectFake(writerChecks);
     void fake.call('durableIndex');

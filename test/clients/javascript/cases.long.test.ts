@@ -26,6 +26,6 @@ describe('the client follows the table of cases', { concurrency: true }, () => {
         () => 'ok',
         (error) => error.code ?? String(error),
       );
-    test(name, { concurrency: 1 }, (t) => runCases(t, perform, hasSocket));
+    test(name, { concurrency: 1 }, (t) => runCases(t, perform, { hasSocket }));
   }
 });

@@ -37,7 +37,12 @@ test('a batch in doubt is not retried after its key may have expired', () => {
 });
 
 test('a partly applied entry is not reported as unapplied', () => {
-  const appliedOf = (error: string, index: number, transaction = false, condition?: Condition): string | false => {
+  const appliedOf = (
+    error: string,
+    index: number,
+    transaction = false,
+    condition?: Condition,
+  ): string | false => {
     const result = { ...resultOf(Buffer.alloc(0), index, error), condition };
     const outcome = atOnce(batchOutcomeFrom(result, transaction));
     return outcome.kind === 'failed' && outcome.fault.applied;

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, symlinkSync, unlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { temporaryDirectory } from '../db/support.ts';
@@ -33,11 +33,20 @@ const createCheckout = (t: TestContext) => {
   symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
   writeFileSync(join(directory, 'src/cli/main.ts'), mainProgram);
   return {
+    directory,
     command: join(directory, 'tools', 'stockade.mjs'),
     editChild: (word: string) =>
       writeFileSync(join(directory, 'src/cli/child-main.ts'), `console.log('${word}');`),
   };
 };
+
+test('without its dependencies, the command says how to install them', (t) => {
+  const { directory, command } = createCheckout(t);
+  unlinkSync(join(directory, 'node_modules'));
+  const { status, stderr } = spawnSync(process.execPath, [command], { encoding: 'utf8' });
+  assert.equal(status, 1);
+  assert.match(stderr, /^stockade: the dependencies are not installed\. Run `npm ci` in \/.*\n$/);
+});
 
 test('a running program keeps its build after an edit; an unused build is deleted', async (t) => {
   const { command, editChild } = createCheckout(t);

@@ -48,6 +48,11 @@ const entryPointOf = async (node, file) => {
     );
   }
   if (!isCheckout) return join(root, bundled);
+  // npm writes this file last.
+  if (!existsSync(join(root, 'node_modules', '.package-lock.json')))
+    fail(
+      `the dependencies are not installed. Run \`npm ci\` in ${root}, and then this command again.`,
+    );
   const { claimBuild } = await import('../bundle.mjs');
   const { directory, isComplete } = claimBuild(process.pid);
   if (isComplete) return join(directory, bundled);

@@ -8,11 +8,13 @@ import { temporaryDirectory } from '#test/db/support.ts';
 import { requiresThat } from '#test/e2e/infrastructure/programs.ts';
 import { root } from '#test/structure/source-text.ts';
 import { fillCompileCache } from '../../tools/test-runner/fill-compile-cache.ts';
+import { keepTimes, readTimes } from '../../tools/test-runner/kept-times.ts';
 import {
   describeRun,
   type Run,
   type RunOptions,
   runFiles,
+  slowestSecondsOf,
 } from '../../tools/test-runner/run-files.ts';
 import {
   inOrderOf,
@@ -20,6 +22,7 @@ import {
   isTimeSensitive,
   listedPrefixes,
   suiteOf,
+  tierOf,
 } from '../../tools/test-runner/suites.ts';
 
 /** Runs files with these tests. Only `required.cjs` is never left out. */
@@ -37,6 +40,7 @@ const run = (
     nodeOptions: [],
     environmentOf: () => ({}),
     limitSeconds: Infinity,
+    times: {},
     timeoutMsOf: () => 600_000,
     isRequired: (file) => file === 'required.cjs',
     isTimeSensitive: () => false,
@@ -169,15 +173,63 @@ test('the fast suite, the slow files and the simulator are required', () => {
   );
 });
 
+test("no client's table of cases, and no test of its failover, is ever left out", () => {
+  const files = allFiles.filter((file) => /\/(?:cases|failover)\.long\./.test(file));
+  assert.ok(files.length >= 6, files.join());
+  assert.deepEqual(files.filter(isRequired), files);
+});
+
 test('a seed repeats an order, and shuffles only the files that may be left out', () => {
-  const order = inOrderOf('one', allFiles);
+  const times = readTimes();
+  const order = inOrderOf('one', allFiles, times);
   assert.deepEqual(order.toSorted(), allFiles.toSorted());
-  const groups = order.map((file) => `${!isRequired(file)} ${!isTimeSensitive(file)}`);
-  assert.deepEqual(groups, groups.toSorted());
-  assert.deepEqual(inOrderOf('one', allFiles.toReversed()), order);
-  const other = inOrderOf('another', allFiles);
+  const tiers = order.map((file) => tierOf(file, times));
+  assert.deepEqual(
+    tiers,
+    tiers.toSorted((a, b) => a - b),
+  );
+  const groups = order.map((file, at) => `${tiers[at]} ${isTimeSensitive(file)}`);
+  const starts = groups.filter((group, at) => group !== groups[at - 1]);
+  assert.deepEqual(starts, [...new Set(starts)], 'each group stays together');
+  assert.deepEqual(inOrderOf('one', allFiles.toReversed(), times), order);
+  const other = inOrderOf('another', allFiles, times);
   assert.deepEqual(other.filter(isRequired), order.filter(isRequired));
   assert.notDeepEqual(other, order);
+});
+
+test('cheap files precede the others, any of which may be next', () => {
+  const [cheap, costly, unknown] = ['test/e2e/a', 'test/e2e/faults/b', 'test/e2e/c'];
+  const times = { [cheap]: 5, [costly]: 100 };
+  const orders = Array.from({ length: 20 }, (_, seed) =>
+    inOrderOf(String(seed), [unknown, costly, cheap], times).join(),
+  );
+  assert.deepEqual(
+    new Set(orders),
+    new Set([`${cheap},${costly},${unknown}`, `${cheap},${unknown},${costly}`]),
+  );
+});
+
+test('the time that is left must suffice for the costliest file, at the speed of this machine', () => {
+  const run = { files: ['a', 'b', 'new'], times: { a: 10, b: 100, 'of another suite': 999 } };
+  const done = (file: string, seconds: number) => {
+    return { file, seconds, cpuSeconds: 1, passed: 1, failed: 0, skipped: 0 };
+  };
+  assert.equal(slowestSecondsOf([], run), 100);
+  assert.equal(slowestSecondsOf([done('a', 30), done('new', 1)], run), 300);
+  assert.equal(slowestSecondsOf([done('a', 30), done('new', 500)], run), 500);
+});
+
+test('a time is kept until its file passes again, or is deleted', (t) => {
+  const path = join(temporaryDirectory(t), 'times.json');
+  const [first = '', second = '', third = ''] = allFiles;
+  writeFileSync(path, JSON.stringify({ [first]: 1, [second]: 2, [third]: 3, 'test/gone': 4 }));
+  const result = { passed: 1, failed: 0, skipped: 0, seconds: 99, cpuSeconds: 7.5 };
+  const results = [
+    { ...result, file: first },
+    { ...result, file: second, failed: 1 },
+  ];
+  keepTimes(results, path);
+  assert.deepEqual(readTimes(path), { [first]: 8, [second]: 2, [third]: 3 });
 });
 
 test('filling the compile cache runs no file, and spares it the type stripper', (t) => {

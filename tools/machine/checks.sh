@@ -1,5 +1,6 @@
 # Runs as root in the emulated machine. It sets a node up as docs/guides/deployment.md says, and
 # stops at the first check that fails.
+# shellcheck shell=bash
 set -euo pipefail
 trap 'echo "failed at line $LINENO: $BASH_COMMAND" >&2' ERR
 # The last lines must reach the console before the machine powers off.
@@ -83,15 +84,15 @@ echo 1 >/proc/sys/vm/drop_caches
 systemctl daemon-reload
 systemctl enable --now stockade
 status=$(api /status)
-expect 'the budget is MemoryMax' "$status" ".*\"memory_bytes\":$memory_max[,}].*"
+expect 'the budget is MemoryMax' "$status" ".*\"memory_bytes\":${memory_max}[,}].*"
 # Landlock restricts signals only from Linux 6.12.
 expect 'the node is confined' \
   "$(jq -r '.confinement | [.mode, .missing[].name] | join(" ")' <<<"$status")" 'on( signals)?'
 read -r node_pid writer_pid api_pid <<<"$(pids)"
-expect 'no launcher stays behind' "$(systemctl show --value --property MainPID stockade)" $node_pid
-expect 'it is unprivileged' "$(</proc/$node_pid/status)" ".*Uid:.$(id -u stockade)\s.*CapEff:.0{16}.*"
+expect 'no launcher stays behind' "$(systemctl show --value --property MainPID stockade)" "$node_pid"
+expect 'it is unprivileged' "$(<"/proc/$node_pid/status")" ".*Uid:.$(id -u stockade)\s.*CapEff:.0{16}.*"
 for pid in $writer_pid $api_pid; do
-  expect "child $pid has a filter of its own" "$(filters $pid)" $(($(filters $node_pid) + 1))
+  expect "child $pid has a filter of its own" "$(filters "$pid")" $(($(filters "$node_pid") + 1))
 done
 
 expect 'a first read' "$(sql /db/query 'SELECT 6 * 7')" '.*"values":\[\[42\]\].*'

@@ -7,6 +7,7 @@
 //
 // With --minutes=N, files that would not finish in that time are left out, and named. The order of
 // the files then depends on the commit, and is otherwise fixed. --order=SEED repeats that of a run.
+// --keep-times saves the times of the system tests, by which later runs start the cheap ones first.
 // --timeout=N gives each test N minutes. Other options, such as --test-name-pattern=REGEX,
 // go to Node.js.
 //
@@ -20,6 +21,7 @@ import { currentPrograms } from '../bundle.mjs';
 import { root } from '../launcher/find-node.mjs';
 import { bundlePackages } from './bundle-packages.ts';
 import { fillCompileCache } from './fill-compile-cache.ts';
+import { keepTimes, readTimes } from './kept-times.ts';
 import { describeRun, runFiles } from './run-files.ts';
 import {
   inOrderOf,
@@ -45,7 +47,7 @@ const findTestFiles = (path) =>
 const parameters = process.argv.slice(2);
 const paths = parameters.filter((parameter) => !parameter.startsWith('--'));
 const nodeOptions = parameters.filter((parameter) =>
-  /^--(?!(?:suite|minutes|order|timeout)=)/.test(parameter),
+  /^--(?!(?:suite|minutes|order|timeout)=|keep-times$)/.test(parameter),
 );
 /** @param {string} name */
 const optionOf = (name) =>
@@ -97,9 +99,11 @@ for (const signal of /** @type {const} */ (['SIGINT', 'SIGTERM', 'SIGHUP'])) {
   process.on(signal, () => process.exit(128 + constants.signals[signal]));
 }
 
+const times = readTimes();
 /** @type {import('./run-files.ts').RunOptions} */
 const options = {
-  files: inOrderOf(seed, files),
+  files: inOrderOf(seed, files, times),
+  times,
   directory: root,
   nodeOptions: [
     '--disable-warning=ExperimentalWarning',
@@ -120,6 +124,8 @@ if (files.length > 1) {
 }
 if (seed !== '') options.print(`test: running with --order=${seed}\n`);
 const run = await runFiles(options);
+if (parameters.includes('--keep-times'))
+  keepTimes(run.results.filter(({ file }) => isSystemTest(file)));
 const hasPassed = run.results.every(({ failed }) => failed === 0);
 process.stdout.write(describeRun(run));
 if (!hasPassed && seed !== '') options.print(`To repeat this order, add --order=${seed}\n`);

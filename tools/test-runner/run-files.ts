@@ -14,8 +14,10 @@ export interface RunOptions {
   readonly directory: string;
   readonly nodeOptions: readonly string[];
   readonly environmentOf: (file: string) => NodeJS.ProcessEnv;
-  /** A file is left out if the slowest one so far would not finish by then. None is interrupted. */
+  /** A file is left out if the slowest of all would not finish by then. None is interrupted. */
   readonly limitSeconds: number;
+  /** The CPU seconds of files in an earlier run, perhaps on another machine. */
+  readonly times: Readonly<Record<string, number>>;
   /** Whether a file runs regardless of the limit. */
   readonly isRequired: (file: string) => boolean;
   /** While such a file runs, there is a core for each running file. */
@@ -170,6 +172,19 @@ const nextConcurrency = (current: number, busyShare: number, cores: number): num
   return Math.min(Math.max(current + step, cores), 2 * cores + 1, 16);
 };
 
+/** How long the slowest file has taken, or will take if it slows down as the finished ones have. */
+export const slowestSecondsOf = (
+  results: readonly FileResult[],
+  { files, times }: Pick<RunOptions, 'files' | 'times'>,
+): number => {
+  const known = results.filter(({ file }) => file in times);
+  const takenSeconds = known.reduce((sum, { seconds }) => sum + seconds, 0);
+  const keptSeconds = known.reduce((sum, { file }) => sum + (times[file] ?? 0), 0);
+  const slowness = keptSeconds === 0 ? 1 : takenSeconds / keptSeconds;
+  const expected = files.map((file) => slowness * (times[file] ?? 0));
+  return Math.max(...expected, ...results.map(({ seconds }) => seconds));
+};
+
 export const runFiles = async (options: RunOptions): Promise<Run> => {
   const { files, limitSeconds, isRequired, isTimeSensitive, print } = options;
   const { cores, cpuSeconds: machineCpuSeconds } = options.machine ?? thisMachine;
@@ -189,7 +204,7 @@ export const runFiles = async (options: RunOptions): Promise<Run> => {
     while (hasRoom()) {
       const file = waiting.shift();
       if (file === undefined) break;
-      const slowestSeconds = Math.max(0, ...results.map(({ seconds }) => seconds));
+      const slowestSeconds = slowestSecondsOf(results, options);
       const fits = nowSeconds() - start.seconds + slowestSeconds < limitSeconds;
       if (fits || isRequired(file)) runAndContinue(file).catch(done.reject);
       else leftOut.push(file);

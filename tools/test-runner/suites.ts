@@ -2,6 +2,7 @@
 // their path from the project's root, and the lists hold prefixes of paths below test/.
 import { hash } from 'node:crypto';
 import { isFullSize } from '#test/support/full-size.ts';
+import type { Times } from './kept-times.ts';
 import { slowTests } from './slow-tests.ts';
 
 /** The only file of the fast suite that starts a cluster. */
@@ -79,8 +80,28 @@ const timeSensitiveTests = [
   'orms/orms',
 ];
 
+/** They show that our clients apply each write exactly once, and report its true outcome. */
+const exactlyOnceTests = [
+  'cli/shell/cases',
+  'clients/javascript/cases',
+  'clients/javascript/failover',
+  'clients/javascript/forgotten',
+  'clients/javascript/true-errors',
+  'clients/python/cases',
+  'clients/python/failover',
+  'console/cases',
+  'e2e/faults/cut-commits',
+  'e2e/faults/repeats',
+  'http/hrana/repeatable',
+];
+
 /** For the test that finds entries whose files are gone. */
-export const listedPrefixes = [...slowTests, ...systemTests, ...timeSensitiveTests];
+export const listedPrefixes = [
+  ...slowTests,
+  ...systemTests,
+  ...timeSensitiveTests,
+  ...exactlyOnceTests,
+];
 
 const isIn = (prefixes: readonly string[], file: string): boolean =>
   prefixes.some((prefix) => file.startsWith(`test/${prefix}`));
@@ -104,17 +125,31 @@ export const timeoutMinutesOf = (file: string): number => {
 
 /** These files run however long they take. */
 export const isRequired = (file: string): boolean =>
-  !isSystemTest(file) || file.startsWith('test/sim/');
+  !isSystemTest(file) || file.startsWith('test/sim/') || isIn(exactlyOnceTests, file);
+
+/** In the time of one costly file, many such files can run. */
+const cheapCpuSecondsMax = 20;
+
+/** 0 for a required file, 1 for one that is known to be cheap, and otherwise 2. */
+export const tierOf = (file: string, times: Times): number => {
+  if (isRequired(file)) return 0;
+  return (times[file] ?? Infinity) <= cheapCpuSecondsMax ? 1 : 2;
+};
 
 /**
- * The required files first. The time-sensitive ones stay together, because few files may run beside
- * them. Within those groups, `seed` shuffles the files that are not required. A new file does not
- * change the order of the others.
+ * Tier by tier. In each, the time-sensitive files stay together, because few files may run beside
+ * them. Except among the required files, `seed` decides whether they come first, and shuffles each
+ * group, so that no file is always left out. A new file does not change the order of the others.
  */
-export const inOrderOf = (seed: string, files: readonly string[]): readonly string[] => {
+export const inOrderOf = (
+  seed: string,
+  files: readonly string[],
+  times: Times,
+): readonly string[] => {
   const keyOf = (file: string): string => {
-    const group = `${isRequired(file) ? 0 : 1}${isTimeSensitive(file) ? 0 : 1}`;
-    return group + hash('sha256', isRequired(file) ? file : seed + file);
+    const tier = tierOf(file, times);
+    const salt = tier === 0 ? '' : seed;
+    return tier + hash('sha256', salt + isTimeSensitive(file)) + hash('sha256', salt + file);
   };
   return files
     .map((file) => ({ file, key: keyOf(file) }))

@@ -82,7 +82,7 @@ type State =
   | { readonly kind: 'failed'; readonly reason: Failure };
 
 /**
- * The `transaction` of a response of `/db/pipeline`. `ended` means that it was lost, or could not
+ * The `transaction` of a response to the shell. `ended` means that it was lost, or could not
  * begin. The limits are the leader's `db.transaction*` settings, and come only with BEGIN.
  */
 export interface TransactionStatus {

@@ -291,7 +291,11 @@ export class SchemaChanged extends CodedError {
 export const accepted = <Reply extends object>(reply: Reply | BackendRefusal): Reply => {
   if (!isRefusal(reply)) return reply;
   const { code, message, applied, condition, reason } = reply;
-  throw new CodedError(code, message, { applied, condition, reason });
+  throw new CodedError(code, message, {
+    applied,
+    ...(condition && { condition }),
+    ...(reason && { reason }),
+  });
 };
 
 export const isRefusal = (reply: object): reply is BackendRefusal =>

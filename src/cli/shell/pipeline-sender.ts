@@ -1,6 +1,6 @@
 // Sends the shell's pipelines, and repeats them as base/repeat-rule.ts decides.
 import { randomUUID } from 'node:crypto';
-import { CodedError } from '#base/errors.ts';
+import { CodedError, isErrorCode } from '#base/errors.ts';
 import {
   type Attempt,
   type CallError,
@@ -105,8 +105,7 @@ export class RepeatingSender implements PipelineSender {
         limits,
       );
       const result = resultOfReply<PipelineResponse>(status, text, origin);
-      if (!('results' in result))
-        exchanges.lastError = status === 200 ? cutShort(undefined) : responseError(status, text);
+      if (!('results' in result)) exchanges.lastError = errorOfReply(status, text, result);
       return result;
     } catch (thrown) {
       const error = thrown instanceof CodedError ? thrown : cutShort(thrown);
@@ -127,6 +126,14 @@ export class RepeatingSender implements PipelineSender {
     return { status, text };
   }
 }
+
+/** Where libSQL has no code, the route answers with that of Stockade in upper case. */
+const errorOfReply = (status: number, text: string, failure: Failure): CodedError => {
+  if (status === 200) return cutShort(undefined);
+  const error = responseError(status, text);
+  const code = failure.code.toLowerCase();
+  return isErrorCode(code) ? new CodedError(code, failure.message, error.details) : error;
+};
 
 /** Its `cause` is `outcome`. */
 const errorOf = (outcome: CallError, { code, message, details }: CodedError): CodedError => {

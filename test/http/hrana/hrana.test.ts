@@ -5,7 +5,7 @@ import type { Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import Database from 'better-sqlite3';
 import { cryptoRandom } from '#base/io/random.ts';
-import { refused } from '#protocol/write-request.ts';
+import { inDoubt, refused } from '#protocol/write-request.ts';
 import { idleStreamsMax } from '#replication/transactions/idle-streams.ts';
 import { newToken } from '#security/auth/credentials.ts';
 import { attackedSchema, refusedTexts } from '#test/db/authorizer/hostile-sql.ts';
@@ -281,9 +281,9 @@ test('a write that waited too long gets SQLITE_BUSY like BEGIN, unless it may ha
 test('the error of a lost step does not doubt that nothing was committed', async (context) => {
   const { follower } = await open(context);
   const { forward } = follower.backend;
-  const lost = refused('unreachable', 'lost; whether a write was applied is not known');
+  const lost = inDoubt('unreachable', 'lost', 'a write was');
   follower.backend.forward = async (request) =>
-    request.kind === 'transaction-run' ? { ...lost, applied: 'unknown' } : forward(request);
+    request.kind === 'transaction-run' ? lost : forward(request);
   const [, step] = await new HranaClient([follower]).send(execute('BEGIN'), execute(insert(2)));
   assert.match(step?.error?.message ?? '', /^Nothing of this transaction was committed.*\(lost\)$/);
 });

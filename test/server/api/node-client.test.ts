@@ -133,6 +133,11 @@ test('on timeout, a forwarded read is reported as not applied and a write as unk
   assert.deepEqual(await forward('query'), { ...timeout, applied: 'no' });
   const message = `${timeout.message}; whether it is applied is not known`;
   for (const kind of ['execute', 'request'] as const) {
-    assert.deepEqual(await forward(kind), { ...timeout, message, applied: 'unknown' });
+    assert.deepEqual(await forward(kind), {
+      ...timeout,
+      message,
+      reason: timeout.message,
+      applied: 'unknown',
+    });
   }
 });

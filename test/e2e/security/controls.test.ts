@@ -81,6 +81,7 @@ const pipeline =
     });
 const shellPath = '/db/pipeline';
 const repeatablePath = '/v3/repeatable';
+const shellRepeatablePath = '/db/repeatable';
 const executeEach = (statements: readonly object[]) =>
   statements.map((stmt) => ({ type: 'execute', stmt }));
 
@@ -172,6 +173,7 @@ const ways: readonly Way[] = [
       shellPath,
     ),
   },
+  { name: 'shell-repeatable', perms: writer, run: pipeline(executeEach, shellRepeatablePath) },
   { name: 'repeatable-execute', perms: writer, run: pipeline(executeEach, repeatablePath) },
   { name: 'repeatable-transaction', perms: transactor, run: repeatableTransaction },
   {
@@ -425,7 +427,7 @@ const run = (
           headers: {
             authorization: user[credential],
             connection: 'close',
-            ...(path === repeatablePath && {
+            ...([repeatablePath, shellRepeatablePath].includes(path) && {
               'idempotency-key': randomUUID(),
               'stockade-mark': mark,
             }),

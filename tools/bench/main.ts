@@ -261,7 +261,7 @@ const allocation = async (options: AllocationOptions): Promise<void> => {
 };
 
 const waits = async ({ only }: { readonly only: string }): Promise<void> => {
-  const stockade = await start(3);
+  const stockade = await startNodes(3);
   const groups = {
     transactions: transactions(stockade),
     columns: columnsInTransaction(stockade),

@@ -396,12 +396,6 @@ groups:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
           action: "Run `stockade status` on that node to see the message. The node repairs itself with a snapshot. Find out why its data differed. See docs/guides/recovery.md#replicas-differ"
       - alert: StockadeAlarm
-        expr: stockade_alarm{alarm="values_unverified"} == 1
-        labels: { severity: ticket, alarm: values_unverified }
-        annotations:
-          summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
-          action: "Run `stockade status` on that node to see the message. Start a node whose data is verified, or follow the guide. See docs/guides/recovery.md#no-node-is-verified"
-      - alert: StockadeAlarm
         expr: stockade_alarm{alarm="removed"} == 1
         labels: { severity: ticket, alarm: removed }
         annotations:
@@ -534,7 +528,7 @@ groups:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"
           action: "Run `stockade status` on that node to see the message. Apply the edited auth file, or delete it to discard the edit. See docs/guides/users.md#replicated-users"
       - alert: StockadeAlarm
-        expr: stockade_alarm{alarm!~"apply_stalled|apply_blocked|log_stalled|writes_stalled|link_stalled|disk_full|files_missing|quota_exceeded|readers_failed|api_failed|outcomes_differ|content_differs|history_lost|impossible_term|archive_failed|archive_unknown|archive_forked|rebuild_failed|audit_failed|users_differ|disk_slow|memory_low|snapshot_failed|quarantined|values_unverified|removed|peer_outdated|clock_differs|certificate_expiring|certificate_refused|renewal_failed|renewer_missing|handshakes_unbounded|token_expiring|issuer_unreachable|backup_failed|store_failed|backup_damaged|drill_failed|store_not_shared|cdc_failed|audit_changed|logging_failed|file_stalled|settings_differ|auth_file_ignored"} == 1
+        expr: stockade_alarm{alarm!~"apply_stalled|apply_blocked|log_stalled|writes_stalled|link_stalled|disk_full|files_missing|quota_exceeded|readers_failed|api_failed|outcomes_differ|content_differs|history_lost|impossible_term|archive_failed|archive_unknown|archive_forked|rebuild_failed|audit_failed|users_differ|disk_slow|memory_low|snapshot_failed|quarantined|removed|peer_outdated|clock_differs|certificate_expiring|certificate_refused|renewal_failed|renewer_missing|handshakes_unbounded|token_expiring|issuer_unreachable|backup_failed|store_failed|backup_damaged|drill_failed|store_not_shared|cdc_failed|audit_changed|logging_failed|file_stalled|settings_differ|auth_file_ignored"} == 1
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} has the alarm {{ $labels.alarm }}"

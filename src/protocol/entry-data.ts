@@ -51,7 +51,7 @@ export interface Findings {
 export type EntryInputs = Pick<Proposal, 'timeMs' | 'seed' | 'command'> &
   Required<Pick<Proposal, 'clusterTimeMs' | 'engine'>>;
 
-/** @param digestsRows whether a member has another SQLite build */
+/** @param digestsRows whether a member has other functions or extensions */
 export const proposalOf = (
   { timeMs, clusterTimeMs, seed, engine, command }: EntryInputs,
   digestsRows: boolean,

@@ -26,11 +26,23 @@ export const encodeMaintenance = (kind: MaintenanceKind, sender?: Sender): Buffe
 export const encodePurge = (): Buffer =>
   encodeProto(MaintenanceSchema, { ...fieldsOf('vacuum'), erasesResults: true });
 
+const switchKind = 3;
+
+/** The command after which a cluster executes its entries with another version of SQLite. */
+export const encodeSqliteSwitch = (sqlite: string): Buffer =>
+  encodeProto(MaintenanceSchema, { format: commandFormats.maintenance, kind: switchKind, sqlite });
+
+/** The version in a maintenance command, if that is from {@link encodeSqliteSwitch}. */
+export const sqliteSwitchIn = (input: Uint8Array): string | undefined => {
+  const { kind, sqlite = '' } = decodeProto(MaintenanceSchema, input);
+  return kind === switchKind ? sqlite : undefined;
+};
+
 /** Whether a maintenance command is from {@link encodePurge}. */
 export const erasesResults = (input: Uint8Array): boolean =>
   decodeProto(MaintenanceSchema, input).erasesResults === true;
 
-/** Undefined for a kind that this version does not know. */
+/** Undefined for any other kind, including a switch of SQLite. */
 export const decodeMaintenance = (input: Uint8Array): MaintenanceKind | undefined =>
   maintenanceKinds[decodeProto(MaintenanceSchema, input).kind - 1];
 

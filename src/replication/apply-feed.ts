@@ -7,11 +7,17 @@ import type { CodedError } from '#base/errors.ts';
 import { invariant, unreachable } from '#base/invariant.ts';
 import type { Clock } from '#base/io/clock.ts';
 import { writerBytesInFlightMax, writerFramesInFlightMax } from '#base/limits.ts';
+import { isNewerSqlite } from '#base/sqlite-versions.ts';
 import type { Logger } from '#base/telemetry/logger.ts';
 import type { OpenWriter } from '#db/workers/writer/writer-main.ts';
 import { onResult, type WriterProcess } from '#db/workers/writer/writer-process.ts';
 import type { WriterSupervisor } from '#db/workers/writer/writer-supervisor.ts';
-import type { AppliedBatch, BlockedEntry, CommittedEntry } from '#db/writer/writer.ts';
+import type {
+  AppliedBatch,
+  BlockedEntry,
+  CommittedEntry,
+  WriterEngine,
+} from '#db/writer/writer.ts';
 import { commandKindOf } from '#protocol/command-kind.ts';
 import { decodeLoadStep } from '#protocol/load-step.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
@@ -63,6 +69,8 @@ export interface FeedEvents {
   /** A writer has started, possibly on a different database. */
   opened: [database: OpenWriter];
   applied: [batch: AppliedBatch, entries: readonly Entry[]];
+  /** `ApplyFeed.engine` has changed. */
+  engine: [engine: WriterEngine];
   /** See `ApplyFeed.blocked`. */
   blocked: [];
   /** The writer has exited, other than by a kill of the sequencer. */
@@ -110,6 +118,8 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
   schemaIndex = 0;
   /** The next entry, if the writer has declined it. Nothing is sent until a new writer starts. */
   blocked: BlockedEntry | undefined;
+  /** What executes this node's new entries. Undefined before `start`. */
+  engine: WriterEngine | undefined;
   /** Continues from the last command that a writer was sent from the log. */
   readonly clusterClock: ClusterClock;
   readonly #options: ApplyFeedOptions;
@@ -308,9 +318,20 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
       this.#highestIndex = this.#sentIndex;
       this.clusterClock.continueFrom(database.clusterTimeMs);
     }
+    this.#followEngine(database);
     this.emit('opened', database);
     this.#pump();
     this.#options.sequencer.writerReady({ index: this.appliedIndex, term: database.appliedTerm });
+  }
+
+  /**
+   * The first writer had run no SQL, and so could not be hijacked. A later report is believed only
+   * once for each newer SQLite.
+   */
+  #followEngine({ sqlite, engineId, fingerprint }: WriterEngine): void {
+    if (this.engine !== undefined && !isNewerSqlite(sqlite, this.engine.sqlite)) return;
+    this.engine = { sqlite, engineId, fingerprint };
+    this.emit('engine', this.engine);
   }
 
   /** Sends entries until the in-flight limits are reached. */
@@ -405,9 +426,12 @@ export class ApplyFeed extends EventEmitter<FeedEvents> {
       this.detach();
     }
     if (batch.replaced) {
-      log.info({ index }, 'switched to the loaded database');
+      const { sqlite } = batch.switchedTo ?? {};
+      if (sqlite === undefined) log.info({ index }, 'switched to the loaded database');
+      else log.info({ index, sqlite }, 'switched to a newer SQLite');
       supervisor.loaded();
     }
+    if (batch.switchedTo !== undefined) this.#followEngine(batch.switchedTo);
     const entries = frame.filter((entry) => entry.index <= index);
     if (entries.length > 0) {
       raft.applied(index);

@@ -91,7 +91,7 @@ export interface WritePathOptions {
   readonly databaseBytes: () => number;
   /** The last entry that the log has discarded. */
   readonly compactedIndex: () => number;
-  /** Whether a member has another SQLite build than this node. */
+  /** Whether a member has other functions or extensions than this node. */
   readonly hasMixedEngines: () => boolean;
   readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs'>;
   readonly random: Pick<Random, 'bytes'>;
@@ -110,10 +110,7 @@ export class WritePath implements SequencedWriter {
   #held: { readonly digestsRows: boolean; readonly sinceMs: number } | undefined;
   /** When the writer was last sent work, in monotonic time. */
   #sentMs = 0;
-  /**
-   * The ID of the SQLite build, for new entries. It is taken from the first writer only: that had
-   * run no SQL and so could not be hijacked, and its fingerprint is the one that the peers have.
-   */
+  /** The ID of the engine, for new entries. */
   #engine = '';
   /** Runs only while requests are pending, so that an idle node sleeps. */
   #timer: NodeJS.Timeout | undefined;
@@ -151,7 +148,7 @@ export class WritePath implements SequencedWriter {
       sequencer.advance();
       supervisor.dropSpare();
     });
-    this.feed.once('opened', ({ engineId }) => {
+    this.feed.on('engine', ({ engineId }) => {
       this.#engine = engineId;
     });
     this.feed.on('lost', () => this.#probeDatabase());

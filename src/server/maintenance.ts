@@ -99,15 +99,7 @@ export class Maintenance {
   async #run(kind: MaintenanceKind, skippedBefore: number): Promise<void> {
     const { writes, supervisor, clock, log } = this.#options;
     const startMs = clock.monotonicMs();
-    const proposal: SubmittedWrite = {
-      command: encodeMaintenance(kind),
-      render: renderBits.wanted,
-      user: '',
-      requestId: '',
-      long: true,
-      deadlineMs: Number.POSITIVE_INFINITY,
-    };
-    const reply = await writes.submit(proposal);
+    const reply = await writes.submit(ownWriteOf(encodeMaintenance(kind)));
     const tookMs = Math.round(clock.monotonicMs() - startMs);
     const problem = errorMessageOf(reply);
     if (problem !== undefined) throw new Error(`${kind}: ${problem}`);
@@ -141,6 +133,16 @@ export class Maintenance {
     return Math.max(0, dueMs - clock.monotonicMs());
   }
 }
+
+/** A command of the node itself, which waits for as long as it takes. */
+export const ownWriteOf = (command: Uint8Array): SubmittedWrite => ({
+  command,
+  render: renderBits.wanted,
+  user: '',
+  requestId: '',
+  long: true,
+  deadlineMs: Number.POSITIVE_INFINITY,
+});
 
 /** Why a command of the node itself has failed, if it has. */
 export const errorMessageOf = (reply: WriteReply): string | undefined => {

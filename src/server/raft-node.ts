@@ -63,6 +63,7 @@ import {
 import { connectRaft } from './connect-raft.ts';
 import { Maintenance } from './maintenance.ts';
 import { NodeState } from './node-state.ts';
+import { openSqliteSwitch } from './open-sqlite-switch.ts';
 import { type OutsideFiles, reportStalledFiles } from './outside-files.ts';
 
 export interface RaftNodeOptions {
@@ -134,7 +135,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
       ...base,
       consensus,
       logEvents,
-      engine: await supervisor.engine(),
+      engine: options.database.fingerprint,
       appliedIndex: (): number => feed.appliedIndex,
       applyingMs,
       createTransport: (transportOptions) => new PeerTransport(transportOptions),
@@ -400,6 +401,15 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     clock,
     log,
   });
+  const sqliteSwitch = openSqliteSwitch({
+    self,
+    directory,
+    members,
+    peers,
+    writes,
+    mayPropose: () => leadership.isLeader && state.writeRefusal(false) === undefined,
+    tasks,
+  });
   const { cdc } = config;
   const webhook = cdc.enabled
     ? new Webhook({
@@ -468,6 +478,7 @@ export const openRaftNode = async (options: RaftNodeOptions) => {
     leadership,
     membership,
     formatSwitch,
+    sqliteSwitch,
     apiHealth,
     ranking,
     followers,

@@ -84,7 +84,8 @@ export const collectStatus = (
       engine: node.peers.engines.own,
       other_engines: Object.fromEntries(node.peers.engines.others),
       sqlite3: {
-        version: /\bsqlite=(\S+)/.exec(node.peers.engines.own)?.[1] ?? '',
+        version: node.writes.feed.engine?.sqlite ?? '',
+        switch: node.sqliteSwitch.status(),
         ...measureDatabase(config, effects.files),
         foreign_keys: node.settings().foreignKeys,
       },

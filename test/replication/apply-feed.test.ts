@@ -46,7 +46,6 @@ const createNode = (data: Uint8Array, nowMs = () => 0) => {
       outcomes: [],
       mismatches: [],
       replaced: false,
-      unverifiedIndex: 0,
       otherEngines: [],
     });
     await Promise.resolve();

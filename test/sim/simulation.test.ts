@@ -144,7 +144,7 @@ test('an election ends although its votes take longer to sync than its timeout',
 test('a leader of two voters stays if its log hangs along with another fault', () => {
   const seed = 1_042_506_011;
   runWithSlowFaults(seed);
-  for (const kind of ['unverified data', 'a failing API'] as const) {
+  for (const kind of ['a wish not to lead', 'a failing API'] as const) {
     runWithFaults(seed, (voters, node) => {
       assert.equal(voters.length, 2);
       return [

@@ -15,7 +15,7 @@ export const faultKinds = {
   'a hung API server': 'always',
   'a failing API': 'always',
   'unusable data': 'always',
-  'unverified data': 'always',
+  'a wish not to lead': 'always',
   'a fast clock': 'always',
   'a slow clock': 'always',
   'hung links': 'always',

@@ -73,8 +73,9 @@ export interface Counts {
   snapshotsPastBlocks: number;
   /** Times that no voter had applied such an entry, so that the operator changed an engine. */
   enginesRestored: number;
-  /** Content checks that repaired values which another engine had stored. */
-  valuesRepaired: number;
+  /** Databases that applied a switch of SQLite, and nodes that stopped before one. */
+  sqlitesSwitched: number;
+  switchesBlocked: number;
   /** See data-format.ts. Nodes that switched by the log, and by a snapshot. */
   formatsSwitched: number;
   formatsSwitchedBySnapshot: number;
@@ -135,7 +136,8 @@ export const createCounts = (): Counts => ({
   entriesBlocked: 0,
   snapshotsPastBlocks: 0,
   enginesRestored: 0,
-  valuesRepaired: 0,
+  sqlitesSwitched: 0,
+  switchesBlocked: 0,
   formatsSwitched: 0,
   formatsSwitchedBySnapshot: 0,
   downgrades: 0,

@@ -223,7 +223,12 @@ export const moduleRules: readonly ModuleRule[] = [
   // The compile cache, and packages that are loaded on their first use.
   {
     module: 'node:module',
-    only: ['base/io/code-cache.ts', 'base/io/system-call.ts', 'db/extensions/regexp.ts'],
+    only: [
+      'base/io/code-cache.ts',
+      'base/io/system-call.ts',
+      'db/extensions/binding.ts',
+      'db/extensions/regexp.ts',
+    ],
   },
   // Standard streams, exit status, signals; the environment has a test of its own.
   { module: 'node:process', only: ['cli/', 'certs-tool/'] },

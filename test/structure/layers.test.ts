@@ -303,8 +303,13 @@ const otherLoaders = /\b(?:require|createRequire|getBuiltinModule|eval)\s*\(|\bn
 /** See that file for the reason. It follows the rule for `node:http`. */
 const httpLoaderPath = 'src/base/io/plain-http.ts';
 
-test('modules are loaded only by import, except for node:http, koffi and the engine of REGEXP', () => {
-  const loaders = [httpLoaderPath, 'src/base/io/system-call.ts', 'src/db/extensions/regexp.ts'];
+test('modules are loaded only by import, except for node:http, koffi, the engine of REGEXP and an older SQLite', () => {
+  const loaders = [
+    httpLoaderPath,
+    'src/base/io/system-call.ts',
+    'src/db/extensions/binding.ts',
+    'src/db/extensions/regexp.ts',
+  ];
   for (const { path, text } of sources) {
     if (!loaders.includes(path)) assert.doesNotMatch(codeOf(text), otherLoaders, path);
   }

@@ -21,3 +21,7 @@ export const nextBinding = (): string => {
   fetchPackage(locked, directory);
   return directory;
 };
+
+/** Replaces the table of base/sqlite-versions.ts in its source, or in a bundle that has it. */
+export const withSqliteVersions = (source: string, versions: readonly string[]): string =>
+  source.replace(/(?<=\bsqliteVersions\b[^=\n]*= )\[["'\d., ]+\]/, JSON.stringify(versions));

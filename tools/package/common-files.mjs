@@ -4,7 +4,7 @@ import { cpSync, globSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { bundlePrograms } from '../bundle.mjs';
 import { root } from '../launcher/find-node.mjs';
-import { manifest, withDependencies } from './locked-packages.mjs';
+import { manifest, sqliteBindings, withDependencies } from './locked-packages.mjs';
 
 /** @import { LockedPackage } from './locked-packages.mjs' */
 /** @typedef {{ loaded: string[], embedded: LockedPackage[] }} Dependencies */
@@ -32,7 +32,7 @@ const loadedDependencies = (directory) => {
     .flatMap((path) => [...readFileSync(join(directory, path), 'utf8').matchAll(requiredName)])
     .map(([, name]) => name);
   const declared = Object.keys({ ...manifest.dependencies, ...manifest.optionalDependencies });
-  return declared.filter((name) => required.includes(name));
+  return declared.filter((name) => required.includes(name) || sqliteBindings.includes(name));
 };
 
 /**

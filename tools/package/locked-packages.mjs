@@ -29,6 +29,11 @@ const readJson = (name) => JSON.parse(readFileSync(join(root, name), 'utf8'));
  */
 export const manifest = readJson('package.json');
 
+/** The names of the default binding, and of the aliases of earlier ones. */
+export const sqliteBindings = Object.keys(manifest.dependencies).filter((name) =>
+  name.startsWith('better-sqlite3'),
+);
+
 const { packages } = readJson('package-lock.json');
 
 /**

@@ -4,7 +4,7 @@ import { cpSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root } from '../launcher/find-node.mjs';
 import { runtimePackages } from '../launcher/platform.mjs';
-import { lockedPackage, manifest } from './locked-packages.mjs';
+import { lockedPackage, manifest, sqliteBindings } from './locked-packages.mjs';
 
 /** @import { Dependencies } from './common-files.mjs' */
 
@@ -22,7 +22,7 @@ const packageManifest = (loaded) => ({
   ...pick(manifest, ['name', 'version', 'description', 'license', 'type', 'engines', 'bin']),
   dependencies: pick(manifest.dependencies, loaded),
   optionalDependencies: pick(manifest.optionalDependencies, loaded),
-  bundleDependencies: ['better-sqlite3'],
+  bundleDependencies: sqliteBindings,
   // find-node.mjs reads these, and says why they are not dependencies.
   runtimes: Object.values(runtimePackages).map((name) =>
     pick(lockedPackage(name), ['name', 'version', 'integrity']),
@@ -41,9 +41,10 @@ const writeManifest = (directory, fields) =>
  * runs node-gyp, which fails without Python and make, although there is nothing to compile.
  *
  * @param {string} directory
+ * @param {string} binding
  */
-const bundleSqlite = (directory) => {
-  const { path } = lockedPackage('better-sqlite3');
+const bundleSqlite = (directory, binding) => {
+  const { path } = lockedPackage(binding);
   const binaries = Object.keys(runtimePackages).map((platform) => `prebuilds/${platform}.node`);
   for (const name of ['LICENSE', 'lib', ...binaries]) {
     cpSync(join(root, path, name), join(directory, path, name), { recursive: true });
@@ -64,7 +65,7 @@ export const packNpmPackage = (directory, { loaded }, output) => {
   for (const name of launcherFiles) {
     cpSync(join(root, 'tools', name), join(directory, 'tools', name), { recursive: true });
   }
-  bundleSqlite(directory);
+  for (const binding of sqliteBindings) bundleSqlite(directory, binding);
   writeManifest(directory, packageManifest(loaded));
   execFileSync('npm', ['pack', directory, '--loglevel=error', '--pack-destination', output]);
   return join(output, `${manifest.name}-${manifest.version}.tgz`);

@@ -7,7 +7,11 @@ import type { Command, Value, WriteOrigin } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
 import { type CommandKind, commandKindOf } from '#protocol/command-kind.ts';
 import { decodeLoadStep } from '#protocol/load-step.ts';
-import { decodeMaintenance, decodeMaintenanceSender } from '#protocol/maintenance-codec.ts';
+import {
+  decodeMaintenance,
+  decodeMaintenanceSender,
+  sqliteSwitchIn,
+} from '#protocol/maintenance-codec.ts';
 import type { Outcome } from '#protocol/outcome.ts';
 import { decodeProposal } from '#protocol/proposal.ts';
 import type { Entry } from '#raft/types.ts';
@@ -61,6 +65,7 @@ export const writeIn = (entry: Entry): ArchivedWrite | undefined => {
       return { kind, index, timeMs, user: step.user, requestId: step.requestId, statements };
     }
     case 'maintenance': {
+      if (sqliteSwitchIn(bytes) !== undefined) return undefined;
       const { user, requestId, ...origin } = decodeMaintenanceSender(bytes);
       const statements = only(decodeMaintenance(bytes) === 'vacuum' ? 'VACUUM' : 'ANALYZE', origin);
       return { kind, index, timeMs, user, requestId, statements };

@@ -7,6 +7,7 @@ import { lowerPriority } from '#base/io/proc.ts';
 import { type ChunkRange, readRange, serveJob } from '#base/ipc/job.ts';
 import { loadRequestStatementsMax } from '#base/limits.ts';
 import { Upload } from '#db/load/upload.ts';
+import { useStoredSqlite } from '#db/storage/stored-sqlite.ts';
 import type { PlanOptions } from '#protocol/backend.ts';
 
 let started: Upload | undefined;
@@ -18,6 +19,7 @@ const upload = (): Upload => {
 
 const service = {
   start: (dataDirectory: string): void => {
+    useStoredSqlite(dataDirectory, systemEffects.files);
     started = new Upload({ dataDirectory, ...systemEffects });
   },
   write: (bytes: Uint8Array) => upload().write(bytes),

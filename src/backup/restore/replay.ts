@@ -48,7 +48,7 @@ export interface RestoredDatabase extends FileContent {
   readonly index: number;
   /** The time of its last write, in milliseconds since the Unix epoch; 0 if there was none. */
   readonly timeMs: number;
-  /** The engines with another SQLite build whose writes were replayed. Values may differ. */
+  /** The engines with other extensions whose writes were replayed. Values may differ. */
   readonly otherEngines: readonly string[];
   /** The settings of its cluster, if the backup records them. */
   readonly settings?: ClusterSettings | undefined;

@@ -21,6 +21,7 @@ import { requireDiskSpace } from '#db/snapshot/snapshot-file.ts';
 import { type Engine, openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles, fileBytes } from '#db/storage/database-files.ts';
 import { PositionStore } from '#db/storage/position.ts';
+import { useStoredSqlite } from '#db/storage/stored-sqlite.ts';
 import { busyTimeoutMs } from '#db/storage/write-ahead-log.ts';
 import { describeObjection } from '#protocol/load-objections.ts';
 import type { Entry } from '#raft/types.ts';
@@ -62,6 +63,7 @@ export const createSqliteService = (effects: NodeEffects) => {
   return {
     /** The state of a node's database. */
     inspect: (dataDirectory: string): DatabaseState => {
+      useStoredSqlite(dataDirectory, files);
       const { database } = currentDatabaseFiles(dataDirectory, files);
       using engine = openEngine(database, { readonly: true, busyTimeoutMs });
       engine.execute('BEGIN');
@@ -70,6 +72,7 @@ export const createSqliteService = (effects: NodeEffects) => {
 
     /** Writes and verifies a backup for replay. It has no write that is later than `openedMs`. */
     copy: async ({ dataDirectory, path, vacuum }: CopyRequest) => {
+      useStoredSqlite(dataDirectory, files);
       let opened: (DatabaseState & { readonly openedMs: number }) | undefined;
       const source = { dataDirectory, ...effects };
       const { digest, rows, sha256 } = await writeVerifiedCopy(source, path, vacuum, (snapshot) => {

@@ -51,13 +51,18 @@ const copyInto = (directory: string, library: string): string => {
   const path = join(directory, basename(library));
   try {
     copyFileSync(library, path);
-    // Elsewhere, a library always uses its own symbols.
-    if (process.platform === 'linux') loadIsolated(path);
+    keepLoaded(path);
     return path;
   } finally {
     // glibc finds a loaded library by its path, without opening the file.
     if (process.platform === 'linux') rmSync(directory, { recursive: true, force: true });
   }
+};
+
+/** Keeps a library loaded until the process exits, so that it never binds to a later copy. */
+export const keepLoaded = (path: string): void => {
+  // Elsewhere, a library always uses its own symbols.
+  if (process.platform === 'linux') loadIsolated(path);
 };
 
 const loadIsolated = (path: string): void => {

@@ -151,11 +151,6 @@ const table = {
     action: 'The node repairs itself with a snapshot. Find out why its data differed.',
     guide: 'docs/guides/recovery.md#replicas-differ',
   },
-  values_unverified: {
-    severity: 'ticket',
-    action: 'Start a node whose data is verified, or follow the guide.',
-    guide: 'docs/guides/recovery.md#no-node-is-verified',
-  },
   removed: {
     severity: 'ticket',
     action: 'This node is no longer a member. Stop it.',

@@ -12,7 +12,6 @@ interface FollowerState {
   readonly marks: OutcomeMarks;
   appliedIndex: number;
   quarantined: boolean;
-  verified: boolean;
 }
 
 /** One node as `/consistency` shows it. */
@@ -35,12 +34,11 @@ export class Comparison {
   readonly #followers = new Map<string, FollowerState>();
 
   /** Records a follower's report. */
-  record(name: string, { appliedIndex, marks, quarantined, verified }: OutcomeNote): void {
+  record(name: string, { appliedIndex, marks, quarantined }: OutcomeNote): void {
     const follower = this.#followers.get(name) ?? {
       marks: new OutcomeMarks(),
       appliedIndex: 0,
       quarantined: false,
-      verified,
     };
     // The follower has installed a snapshot, so its earlier marks no longer apply.
     if (follower.quarantined && !quarantined) follower.marks.clear();
@@ -48,7 +46,6 @@ export class Comparison {
     for (const mark of marks) follower.marks.add(mark);
     follower.appliedIndex = appliedIndex;
     follower.quarantined = quarantined;
-    follower.verified = verified;
     this.#followers.set(name, follower);
   }
 
@@ -66,23 +63,16 @@ export class Comparison {
     return this.#followers.get(name)?.quarantined ?? false;
   }
 
-  /** What a follower has reported; see verifier.ts. Undefined if nothing. */
-  verifiedOf(name: string): boolean | undefined {
-    return this.#followers.get(name)?.verified;
-  }
-
   /** Finds the replicas that differ, ignoring those already in quarantine. */
   result(
     self: string,
     voters: readonly string[],
     members: readonly string[],
-    unverified: readonly string[] = [],
     outnumber: Outnumber = () => true,
   ): ComparisonResult {
     return compareReplicas({
       self,
       voters,
-      unverified,
       outnumber,
       others: members.filter((name) => name !== self && !this.isQuarantined(name)),
       relation: (left, right) => this.#relation(self, left, right),
@@ -131,8 +121,6 @@ export interface ReplicaRelations {
   readonly voters: readonly string[];
   /** All other members, including learners. */
   readonly others: readonly string[];
-  /** The members that may have stored other values than clients were told; see verifier.ts. */
-  readonly unverified?: readonly string[];
   readonly relation: (left: string, right: string) => Relation;
   /** By default, no replica is a copy of another. */
   readonly outnumber?: Outnumber;
@@ -150,39 +138,10 @@ export type ComparisonResult =
   | { readonly kind: 'index-damaged'; readonly nodes: readonly string[] };
 
 /**
- * Decides which replicas are wrong. An unverified node has no vote unless it matches a verified
- * one, and is wrong if it differs from those. Returns `agree` if no difference is known.
+ * Decides which replicas are wrong. Only a majority of the voters counts, and only if it remains
+ * one when copies count as one. A node whose state is unknown supports neither side.
  */
 export const compareReplicas = (replicas: ReplicaRelations): ComparisonResult => {
-  const { self, voters, others, unverified = [], relation } = replicas;
-  const different = others.filter((other) => relation(self, other) === 'different');
-  if (different.length === 0) return { kind: 'agree' };
-  const isKnown = (name: string): boolean => relation(name, name) === 'same';
-  const references = [self, ...others].filter((name) => !unverified.includes(name));
-  const counts = (name: string): boolean =>
-    !unverified.includes(name) || references.some((other) => relation(name, other) === 'same');
-  const countedVoters = voters.filter(counts);
-  if (counts(self)) {
-    const result = compareByMajority({
-      ...replicas,
-      voters: countedVoters,
-      others: others.filter(counts),
-    });
-    const isLeaderRight = result.kind === 'agree' || result.kind === 'followers-differ';
-    return isLeaderRight ? { kind: 'followers-differ', nodes: different } : result;
-  }
-  const successors = countedVoters.filter((name) => different.includes(name) && isKnown(name));
-  const [first] = successors;
-  return first !== undefined && successors.every((name) => relation(first, name) === 'same')
-    ? { kind: 'leader-differs', nodes: successors }
-    : { kind: 'no-majority', nodes: different };
-};
-
-/**
- * Only a majority of the voters counts, and only if it remains one when copies count as one. A node
- * whose state is unknown supports neither side.
- */
-const compareByMajority = (replicas: ReplicaRelations): ComparisonResult => {
   const { self, voters, others, relation, outnumber = () => true } = replicas;
   const different = others.filter((other) => relation(self, other) === 'different');
   if (different.length === 0) return { kind: 'agree' };

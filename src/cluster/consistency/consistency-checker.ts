@@ -36,7 +36,6 @@ import { DivergencePolicy } from './policy.ts';
 import { Quarantine } from './quarantine.ts';
 import { formatReport } from './report.ts';
 import { StallDetector } from './stall.ts';
-import { Verifier } from './verifier.ts';
 import { Witnesses } from './witnesses.ts';
 
 export interface ConsistencyCheckerOptions {
@@ -72,7 +71,6 @@ const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 export class ConsistencyChecker {
   readonly quarantine: Quarantine;
   readonly witnesses: Witnesses;
-  readonly verifier: Verifier;
   /** Entries whose outcomes here differed from their leader's. */
   mismatches = 0;
   readonly #options: ConsistencyCheckerOptions;
@@ -99,7 +97,6 @@ export class ConsistencyChecker {
       files,
       random,
       wallMs,
-      isUnverified: () => this.#isUnverified(self),
       alarms,
       log,
     });
@@ -149,20 +146,8 @@ export class ConsistencyChecker {
       policy,
       witnesses,
       quarantine,
-      isUnverified: (name) => this.#isUnverified(name),
       effects,
       log,
-    });
-    this.verifier = new Verifier({
-      self,
-      raft,
-      ranking,
-      comparison,
-      hasher,
-      alarms,
-      check: () => this.report(true, hashMsMax),
-      store: (index) => options.supervisor.current?.notify.noteVerified(index),
-      monotonicMs: () => clock.monotonicMs(),
     });
     this.#blockedApply = new BlockedApply({
       raft,
@@ -233,7 +218,6 @@ export class ConsistencyChecker {
   mayLead(name: string): boolean {
     const blockedIndex = this.#options.feed.blocked?.index ?? 0;
     if (this.#comparison.appliedIndexOf(name) < blockedIndex) return false;
-    if (this.verifier.defersWrites && this.#isUnverified(name)) return false;
     return this.#policy.mayLead(name);
   }
 
@@ -249,9 +233,6 @@ export class ConsistencyChecker {
     }
     if (this.#stall.isStalled) {
       return refused('not_ready', 'the database is stalled on an earlier write; try again later');
-    }
-    if (this.verifier.defersWrites) {
-      return refused('not_ready', 'this replica is being compared with the others; try again');
     }
     return undefined;
   }
@@ -310,8 +291,6 @@ export class ConsistencyChecker {
     this.witnesses.tick();
     this.#history.tick();
     this.#blockedApply.tick(feed.blocked);
-    const mayCheck = this.canServe && feed.lagEntries <= checkLagEntriesMax;
-    this.verifier.tick(mayCheck);
     if (role === 'leader') {
       this.#tickAsLeader();
       return;
@@ -353,25 +332,18 @@ export class ConsistencyChecker {
     if (voters.every(isReady)) void this.#contentCheck.maybeConfirmCopies(voters, copyIndex);
   }
 
-  #isUnverified(name: string): boolean {
-    if (name === this.#options.self) return !this.verifier.isVerified;
-    return this.#comparison.verifiedOf(name) === false;
-  }
-
-  #onOpened({ appliedIndex: index, outcomeChain: chain, unverifiedIndex }: OpenWriter): void {
+  #onOpened({ appliedIndex: index, outcomeChain: chain }: OpenWriter): void {
     if (this.quarantine.mark !== undefined)
       this.#repairedThroughIndex = Math.max(index, this.outcomes.index);
     this.#comparison.own.clear();
     this.#comparison.own.add({ index, chain });
     this.quarantine.onWriterStarted();
-    this.verifier.onOpened(unverifiedIndex);
     // A prepared check cannot finish if its entry is in the snapshot or already applied.
     this.#hasher.close();
   }
 
   #onApplied(batch: AppliedBatch): void {
-    const { appliedIndex, outcomeChain, marks, replaced, mismatches, unverifiedIndex } = batch;
-    this.verifier.onApplied(unverifiedIndex);
+    const { appliedIndex, outcomeChain, marks, replaced, mismatches } = batch;
     // Keep serving, because the leader may be the faulty node. The outcome chains differ from here
     // on, so the majority decides after the next heartbeats.
     if (mismatches.length > 0 && !this.hasDiverged) {
@@ -390,12 +362,11 @@ export class ConsistencyChecker {
     if (message.kind !== 'heartbeat-reply') return message;
     const appliedIndex = this.outcomes.index;
     const quarantined = this.quarantine.mark !== undefined;
-    const verified = this.verifier.isVerified;
-    const state = `${message.term} ${appliedIndex} ${quarantined} ${verified}`;
+    const state = `${message.term} ${appliedIndex} ${quarantined}`;
     if (state === this.#notedState) return message;
     this.#notedState = state;
     const marks = this.#comparison.own.reported;
-    return { ...message, note: encodeNote({ appliedIndex, marks, quarantined, verified }) };
+    return { ...message, note: encodeNote({ appliedIndex, marks, quarantined }) };
   }
 
   #collectNotes(messages: readonly Message[]): void {
@@ -424,8 +395,7 @@ export class ConsistencyChecker {
   #compareOutcomes(): ComparisonResult {
     const { self, members } = this.#options;
     const names = members.all.map(({ name }) => name);
-    const unverified = names.filter((name) => this.#isUnverified(name));
-    return this.#comparison.result(self, this.#voters, names, unverified, (side, others) =>
+    return this.#comparison.result(self, this.#voters, names, (side, others) =>
       this.witnesses.outnumber(side, others),
     );
   }

@@ -35,8 +35,6 @@ export interface ContentCheckOptions {
   readonly witnesses: Witnesses;
   /** Stores the time of the last check. */
   readonly quarantine: Quarantine;
-  /** Every node knows this about itself. The leader also learns it of others, from heartbeats. */
-  readonly isUnverified: (name: string) => boolean;
   readonly effects: NodeEffects;
   readonly log: Logger;
 }
@@ -48,8 +46,6 @@ export interface CheckedNode {
   readonly rows: number;
   /** Undefined if unknown. */
   readonly agrees: boolean | undefined;
-  /** False if it had no vote of its own. */
-  readonly verified: boolean;
   /** Tables that differ from the leader's. */
   readonly differingTables: readonly string[];
   /** Tables that do not match their indexes. Undefined if that was not checked. */
@@ -90,18 +86,15 @@ export class ContentCheck {
 
   constructor(options: ContentCheckOptions) {
     this.#options = options;
-    const { self, raft, calls, hasher, quarantine, isUnverified } = options;
+    const { raft, calls, hasher, quarantine } = options;
     calls.serve(
       peerCalls.prepareCheck,
       (id, from) => raft.softState.leader === nodeId(from) && hasher.prepare(id),
     );
     calls.serve(peerCalls.collectCheck, async (id) => {
       const result = await hasher.collect(id);
-      if (result.content === undefined) return result;
-      quarantine.recordCheck();
-      if (!isUnverified(self)) return result;
-      const { content, ...findings } = result;
-      return { ...findings, unverifiedContent: content, reason: 'its data is unverified' };
+      if (result.content !== undefined) quarantine.recordCheck();
+      return result;
     });
   }
 
@@ -200,14 +193,11 @@ export class ContentCheck {
   }
 
   async #collect(name: string, id: string): Promise<HashResult> {
-    const { self, calls, hasher, isUnverified } = this.#options;
-    if (name === self) return { ...(await hasher.collect(id)), verified: !isUnverified(self) };
+    const { self, calls, hasher } = this.#options;
+    if (name === self) return hasher.collect(id);
     const reply = await calls.tryCall(name, peerCalls.collectCheck, id, hashMsMax);
-    if (reply?.unverifiedContent !== undefined)
-      return { ...reply, content: reply.unverifiedContent, reason: '', verified: false };
-    const verified = !isUnverified(name);
-    if (!reply) return { reason: 'it did not respond', verified };
-    return { ...reply, isDamaged: reply.isDamaged ?? isDamagedFromWords(reply.reason), verified };
+    if (!reply) return { reason: 'it did not respond' };
+    return { ...reply, isDamaged: reply.isDamaged ?? isDamagedFromWords(reply.reason) };
   }
 }
 
@@ -272,7 +262,6 @@ export const compareHashes = (
     self,
     voters,
     others: names.filter((name) => name !== self),
-    unverified: names.filter((name) => hashes.get(name)?.verified === false),
     relation,
     // A replica that has found itself damaged is no witness against the others.
     outnumber: (side, others) => outnumber(side, intact(others)),
@@ -287,7 +276,6 @@ export const compareHashes = (
       digest: content?.digest ?? '',
       rows: content?.rows ?? 0,
       agrees: isCompared ? relation(self, id) === 'same' : agreesWithoutHash,
-      verified: hash.verified ?? true,
       differingTables: isCompared ? tablesThatDiffer(content, leaderHash) : [],
       damagedTables: damageOf(id),
       error: content === undefined ? hash.reason || 'it was at a different log index' : '',

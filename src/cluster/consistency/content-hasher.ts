@@ -28,8 +28,6 @@ export interface HashResult {
   readonly isDamaged?: boolean;
   /** The tables that do not match their indexes. Absent if that was not checked. */
   readonly damagedTables?: readonly string[];
-  /** False if it has no vote; see verifier.ts. */
-  readonly verified?: boolean;
 }
 
 /** One check that this node takes part in. */
@@ -64,8 +62,6 @@ const checkIndexes = async (
 
 /** Hashes the local database for one check at a time. */
 export class ContentHasher {
-  /** The result of the last check that had one. */
-  lastContent: Pick<ContentHash, 'appliedIndex' | 'digest'> | undefined;
   readonly #readerOptions: ReaderStart;
   readonly #files: FileSystem;
   readonly #feed: Pick<ApplyFeed, 'pauseAtBarrier'>;
@@ -147,7 +143,6 @@ export class ContentHasher {
     );
     void hashing.then(async (result) => {
       resumeApply();
-      this.lastContent = result.content ?? this.lastContent;
       clearTimeout(deadline);
       check.hashed = result;
       const hashMs = performance.now() - startedMs;

@@ -90,8 +90,6 @@ export interface OutcomeNote {
   readonly appliedIndex: number;
   readonly marks: readonly ChainMark[];
   readonly quarantined: boolean;
-  /** False if it has replayed writes of another SQLite build unchecked. */
-  readonly verified: boolean;
 }
 
 export const encodeNote = (note: OutcomeNote): Buffer =>
@@ -103,14 +101,13 @@ export const encodeNote = (note: OutcomeNote): Buffer =>
       chain: Buffer.from(chain, 'hex'),
     })),
     quarantined: note.quarantined,
-    verified: note.verified,
   });
 
 /** Returns undefined if the note is malformed or has another version. */
 export const decodeNote = (bytes: Uint8Array): OutcomeNote | undefined => {
   try {
     const note = decodeProto(OutcomeNoteSchema, bytes);
-    const { version, appliedIndex, marks, quarantined, verified } = note;
+    const { version, appliedIndex, marks, quarantined } = note;
     if (version !== noteVersion || marks.length > noteMarksMax) return undefined;
     if (marks.some(({ chain }) => chain.length !== chainBytes)) return undefined;
     return {
@@ -120,7 +117,6 @@ export const decodeNote = (bytes: Uint8Array): OutcomeNote | undefined => {
         chain: bufferOf(chain).toString('hex'),
       })),
       quarantined,
-      verified: verified !== false,
     };
   } catch (error) {
     if (error instanceof CodedError) return undefined;

@@ -25,8 +25,6 @@ export interface QuarantineOptions {
   readonly files: FileSystem;
   readonly random: Random;
   readonly wallMs: () => number;
-  /** The repair of such data is expected during an upgrade, so the hourly limit does not apply. */
-  readonly isUnverified?: () => boolean;
   readonly alarms: Alarms;
   readonly log: Pick<Logger, 'error'>;
 }
@@ -123,8 +121,7 @@ export class Quarantine {
     this.#isSnapshotPending = false;
     const { directory, files, wallMs } = this.#options;
     // Recorded late, so that a snapshot lost in a crash does not count against the hourly limit.
-    if (this.#mark !== undefined && !this.#isUnverified)
-      this.#updateState({ repairedMs: wallMs() });
+    if (this.#mark !== undefined) this.#updateState({ repairedMs: wallMs() });
     this.#mark = readQuarantine(directory, files);
     this.#isMarkUnsaved = false;
     this.#heldIndex = undefined;
@@ -153,11 +150,7 @@ export class Quarantine {
   /** Whether the hourly limit allows a repair. A clock that was set back does not block one. */
   get mayRepair(): boolean {
     const sinceMs = this.#options.wallMs() - this.#state.repairedMs;
-    return sinceMs < 0 || sinceMs >= repairIntervalMs || this.#isUnverified;
-  }
-
-  get #isUnverified(): boolean {
-    return this.#options.isUnverified?.() ?? false;
+    return sinceMs < 0 || sinceMs >= repairIntervalMs;
   }
 
   /** The log after this index must be kept, because the requested snapshot continues from it. */

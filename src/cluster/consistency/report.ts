@@ -33,7 +33,8 @@ const checkedNodeJson = (node: CheckedNode): Record<string, unknown> => ({
   digest: node.digest,
   rows: node.rows,
   agrees: node.agrees ?? null,
-  verified: node.verified,
+  // Programs and nodes that were written for 2.0 expect this field.
+  verified: true,
   differing_tables: node.differingTables,
   damaged_tables: node.damagedTables ?? null,
   error: node.error,

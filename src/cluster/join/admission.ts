@@ -12,6 +12,7 @@ import {
   storeIdFrom,
 } from '#base/identity/names.ts';
 import type { Channel } from '#base/ipc/channel.ts';
+import { sqliteVersionsFrom } from '#base/sqlite-versions.ts';
 import type { Logger } from '#base/telemetry/logger.ts';
 import type { ThrottledLog } from '#base/telemetry/throttled-log.ts';
 import { probeBytes, tokenTtlMsMax, tokenTtlMsMin } from '#cluster/limits.ts';
@@ -52,6 +53,8 @@ export interface AdmissionContext {
   readonly authFile: () => string;
   /** Returns the settings for a new voter. */
   readonly settings: () => Promise<JoinSettings>;
+  /** Returns the version of SQLite that the cluster runs. */
+  readonly sqlite: () => string;
   readonly log: Logger;
   readonly refusals: ThrottledLog;
   readonly wallMs: () => number;
@@ -234,6 +237,7 @@ export class Admission {
     const publicKey = this.#verifyTokenProof(attempt);
     if (request.probe.length !== probeBytes) throw malformedRequest();
     const joiningNode = joiningNodeOf(request, keyPin);
+    requireSqlite(this.#context.sqlite(), sqliteVersionsFrom(request.sqliteVersions));
     // Fail early, before signing. The check is repeated when the change is proposed.
     withMember(members.latest.record, publicKey, joiningNode, { nowMs: wallMs(), from });
     // Reading can fail, so do it before committing.
@@ -311,6 +315,17 @@ export class Admission {
     return signed;
   }
 }
+
+const requireSqlite = (version: string, available: readonly string[]): void => {
+  if (available.includes(version)) return;
+  throw new CodedError(
+    'format_too_new',
+    `the cluster runs SQLite ${version}, which the joining node lacks`,
+    {
+      hint: 'Install the release of Stockade that the members run.',
+    },
+  );
+};
 
 const malformedRequest = (): CodedError =>
   new CodedError('bad_request', 'the request of the joining node is malformed');

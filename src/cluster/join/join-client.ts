@@ -4,6 +4,7 @@
 import { X509Certificate } from 'node:crypto';
 import { CodedError, isErrorCode } from '#base/errors.ts';
 import type { HostPort } from '#base/io/host-port.ts';
+import { sqliteVersions } from '#base/sqlite-versions.ts';
 import { joinOfferTimeoutMs, joinResponseBytesMax, joinTimeoutMs } from '#cluster/limits.ts';
 import { exchangeFrames } from '#replication/transport/frame-exchange.ts';
 import { frameOf } from '#replication/transport/frame-link.ts';
@@ -125,7 +126,8 @@ const requestJoin = async (
     const binding = socket.exportKeyingMaterial(bindingBytes, bindingLabel, Buffer.alloc(0));
     const proof = joinProofDigest(claim, keyPinOfPem(certificate), binding);
     const signature = deriveGrantKey(token.seed).sign(proof);
-    socket.write(frameOf(joinFrame.request, encodeRequest({ ...claim, signature })));
+    const request = { ...claim, signature, sqliteVersions: sqliteVersions.join() };
+    socket.write(frameOf(joinFrame.request, encodeRequest(request)));
     return undefined;
   });
   if (received.kind !== 'frame') throw connectionError(received.reason);

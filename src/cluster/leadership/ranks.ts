@@ -28,7 +28,7 @@ const faultTable = {
   processStalled: { rank: ranks.cannotWrite, movesLeader: true },
   /** API servers keep exiting, readers cannot start, or the audit log refuses requests. */
   apiFailing: { rank: ranks.cannotWrite, movesLeader: true },
-  /** The replica is quarantined, is blocked at an entry, or refuses writes until it is compared. */
+  /** The replica is quarantined, or is blocked at an entry. */
   dataUnusable: { rank: ranks.cannotWrite, movesLeader: true },
   /** The node has no API server yet, or is stopping. A leader that stops plans its own transfer. */
   notServing: { rank: ranks.cannotWrite, movesLeader: false },
@@ -43,7 +43,6 @@ const faultTable = {
   recentSyncSlow: { rank: ranks.impaired, movesLeader: false },
   /** As the leader it would refuse writes that need space. `Ranking` says when a leader moves. */
   diskLow: { rank: ranks.impaired, movesLeader: false },
-  unverified: { rank: ranks.impaired, movesLeader: true },
   /** `node.avoidLeadership`. The operator knows what no node measures, such as its distance. */
   avoidsLeadership: { rank: ranks.impaired, movesLeader: true },
   /** It is catching up after its start, or is cut off from this leader. */

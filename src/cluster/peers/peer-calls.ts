@@ -198,16 +198,12 @@ export const peerCalls = {
 
   /** From the leader: start a reader for this content check. Returns whether it is ready. */
   prepareCheck: define(5, checkId, Type.Boolean()),
-  /**
-   * From the leader: return the hash when it is ready, or the reason why there is none. That of an
-   * unverified node has its own field, because it is no vote.
-   */
+  /** From the leader: return the hash when it is ready, or the reason why there is none. */
   collectCheck: define(
     6,
     checkId,
     Type.Object({
       content: Type.Optional(contentHash),
-      unverifiedContent: Type.Optional(contentHash),
       /** It has no hash because its database file is corrupt. */
       isDamaged: Type.Optional(Type.Boolean()),
       /** Absent if its indexes were not checked. */

@@ -88,13 +88,14 @@ export class Peers extends EventEmitter<PeerEvents> {
     this.#options = options;
     this.#warnings = new ThrottledLog(log, () => clock.monotonicMs());
     this.#description = { version, apiUrl: `https://${formatAddress(config.http.advertise)}` };
-    this.engines = new EngineFingerprints(engine);
+    const engines = new EngineFingerprints(engine);
+    this.engines = engines;
     this.ownKey = new OwnKey(self, config.node.data, material(), effects);
     this.gate = new PeerGate({
       self,
       raft,
       members,
-      engines: this.engines,
+      engines,
       trustedVoters: config.insecure.trustedVoters,
       transport: () => this.transport,
       onUnknownVoter: () => this.introductions.refresh(),
@@ -106,7 +107,9 @@ export class Peers extends EventEmitter<PeerEvents> {
       cluster: identity.cluster,
       self,
       storeId: identity.store,
-      engine,
+      get engine() {
+        return engines.announced;
+      },
       advertise: formatAddress(config.peer.advertise),
       listenHost: config.peer.listen.host,
       listenPort: config.peer.listen.port,

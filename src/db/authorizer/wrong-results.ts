@@ -1,11 +1,14 @@
 // Refuses the statements with which SQLite 3.54.1 silently stores wrong values; see "Known defects"
 // in docs/reference/sql.md. Entries are not authorized, so old logs replay as they ran.
 
+import { currentSqlite } from '#db/extensions/binding.ts';
 import type { Refusal } from '#db/sql/statement-class.ts';
 import type { ParsedStatement } from '#db/sql/statement-text.ts';
 import { keywordOf, nameOf, tokensOf } from '#db/sql/tokenizer.ts';
 import type { Instruction } from '#db/sqlite/explain.ts';
 import type { SchemaDb } from './schema-database.ts';
+
+const isAffected = (): boolean => currentSqlite() === '3.54.1';
 
 /** How often each trigger says `excluded.`, by its name. */
 const excludedCounts = (schemaDb: SchemaDb): ReadonlyMap<string, number> =>
@@ -30,7 +33,11 @@ export const watchRename = (
   schemaDb: SchemaDb,
   { verb, text, tokens }: ParsedStatement,
 ): (() => Refusal | undefined) | undefined => {
-  if (verb !== 'ALTER' || !tokens.some((token) => keywordOf(text, token) === 'RENAME'))
+  if (
+    verb !== 'ALTER' ||
+    !isAffected() ||
+    !tokens.some((token) => keywordOf(text, token) === 'RENAME')
+  )
     return undefined;
   const before = excludedCounts(schemaDb);
   return () => {
@@ -52,6 +59,7 @@ export const refuseMisalignedCopy = (
   schemaDb: SchemaDb,
   code: readonly Instruction[],
 ): Refusal | undefined => {
+  if (!isAffected()) return undefined;
   const columnsAt = (at: number): string | undefined => {
     const open = code.findLast(
       ({ opcode, p1 }, before) => before < at && p1 === code[at]?.p1 && opcode.startsWith('Open'),

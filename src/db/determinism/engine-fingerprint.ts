@@ -3,6 +3,7 @@
 import { createHash } from 'node:crypto';
 import { operatorExtensions } from '#base/io/extension-list.ts';
 import { version } from '#base/version.ts';
+import { currentSqlite } from '#db/extensions/binding.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { defineDeterministicFunctions } from './deterministic-functions.ts';
 
@@ -95,15 +96,18 @@ const identify = (engine: Engine): EngineIdentity => {
   return { fingerprint: `${build} ${arithmetic}`, id: [version, ...digests].join('/') };
 };
 
-let identity: EngineIdentity | undefined;
+/** By the version of SQLite. */
+const identities = new Map<string, EngineIdentity>();
 
 /** The engine of this process. The first call takes about 30 ms. */
 export const ownEngine = (): EngineIdentity => {
-  if (identity !== undefined) return identity;
+  const known = identities.get(currentSqlite());
+  if (known !== undefined) return known;
   // A new connection, because SQLite registers some modules only when a statement uses them.
   using engine = openEngine(':memory:', { readonly: false });
   using _functions = defineDeterministicFunctions(engine);
-  identity = identify(engine);
+  const identity = identify(engine);
+  identities.set(currentSqlite(), identity);
   return identity;
 };
 

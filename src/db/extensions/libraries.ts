@@ -1,5 +1,5 @@
-// Loads the native extensions once per process, and finds out what each adds to SQLite.
-import Database from 'better-sqlite3';
+// Loads the native extensions once per SQLite, and finds out what each adds to SQLite.
+import type Database from 'better-sqlite3';
 import { getLoadablePath } from 'sqlite-vec';
 import { messageOf } from '#base/errors.ts';
 import {
@@ -8,8 +8,10 @@ import {
   operatorExtensions,
   verifyExtension,
 } from '#base/io/extension-list.ts';
+import { keepLoaded } from '#base/io/library-copy.ts';
 import { functionRuleOf } from '#db/sql/functions.ts';
 import { moduleRuleOf } from '#db/sql/statement-rules.ts';
+import { openDatabase } from './binding.ts';
 
 /** A row of `PRAGMA function_list`. */
 export interface Signature {
@@ -33,7 +35,7 @@ interface Libraries {
   /** A connection with sqlite-vec alone. */
   readonly plain: Database.Database;
   readonly operator: readonly Library[];
-  /** Never closed, so that the libraries stay loaded; see `copyLibrary`. */
+  /** They stay open, so that the libraries stay loaded; see `copyLibrary`. */
   readonly holders: readonly Database.Database[];
 }
 
@@ -43,15 +45,25 @@ let libraries: Libraries | undefined;
 export const loadedLibraries = (): Libraries => {
   if (libraries !== undefined) return libraries;
   const vectorPath = getLoadablePath();
-  const plain = new Database(':memory:').loadExtension(vectorPath);
+  const plain = openDatabase(':memory:').loadExtension(vectorPath);
   const holders: Database.Database[] = [];
   const operator = operatorExtensions().map((extension) => {
-    const holder = new Database(':memory:');
+    const holder = openDatabase(':memory:');
     holders.push(holder);
     return validate(inspect(extension, holder));
   });
   libraries = { vectorPath, plain, operator, holders };
   return libraries;
+};
+
+/** Closes the connections of `loadedLibraries`, whose next call then opens new ones. */
+export const releaseLibraries = (): void => {
+  if (libraries === undefined) return;
+  const { vectorPath, plain, operator, holders } = libraries;
+  for (const path of [vectorPath, ...operator.map(({ extension }) => extension.path)])
+    keepLoaded(path);
+  for (const database of [plain, ...holders]) database.close();
+  libraries = undefined;
 };
 
 /** For a connection of better-sqlite3 or node:sqlite. Their types lack the second argument. */

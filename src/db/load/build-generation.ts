@@ -7,7 +7,6 @@ import { withPeriodicSync } from '#base/io/large-file.ts';
 import { type Engine, noBindings, openEngine } from '#db/sqlite/connection.ts';
 import { buildGeneration } from '#db/storage/generations.ts';
 import { type Position, PositionStore } from '#db/storage/position.ts';
-import { readUnverifiedIndex, updateUnverifiedIndex } from '#db/storage/verification.ts';
 import { checkFile } from './check-file.ts';
 import { type LoadEnd, LoadStore } from './load-store.ts';
 
@@ -72,9 +71,6 @@ const addInternalTables = (path: string, { engine, position, step }: BuildOption
   }
   const store = new PositionStore(target);
   store.write(position);
-  // Every replica has the same file now, whatever it had before.
-  if (readUnverifiedIndex(store) > 0)
-    updateUnverifiedIndex(store, { verifiedIndex: position.index });
   new LoadStore(target, store).clear(step);
   target.execute('COMMIT');
 };

@@ -2,6 +2,7 @@
 // other tables when it first opens the file.
 
 import type { FileSystem } from '#base/io/file-system.ts';
+import { currentSqlite } from '#db/extensions/binding.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { type ClusterSettings, recordSettings } from '#db/storage/cluster-settings.ts';
 import { clusterKey, createMetadataTables, PositionStore } from '#db/storage/position.ts';
@@ -33,6 +34,7 @@ export const makeFirstSnapshot = (
   const store = new PositionStore(engine);
   store.writeValue(clusterKey, cluster);
   recordSettings(store, settings);
+  store.writeSqlite(currentSqlite());
   store.write({ ...store.read(), index: 1, term: 1, schemaIndex: 1, timeMs });
   engine.execute('COMMIT');
 };

@@ -1,9 +1,11 @@
 // Wraps better-sqlite3 in the `Engine` interface that all other database code uses. Nothing is
 // checked here: SQL from users must pass the authorizer first.
-import Database from 'better-sqlite3';
+import type Database from 'better-sqlite3';
 import { isConfined } from '#base/confinement/plan.ts';
 import { invariant } from '#base/invariant.ts';
+import { currentSqlite, isSqliteError, loadBinding, openDatabase } from '#db/extensions/binding.ts';
 import { extendConnection } from '#db/extensions/extend-connection.ts';
+import { releaseLibraries } from '#db/extensions/libraries.ts';
 
 /** An SQL value. Integers are returned as `bigint` only in exact mode. */
 export type SqlValue = null | number | bigint | string | Uint8Array;
@@ -87,6 +89,8 @@ export interface EngineOptions {
   readonly readonly: boolean;
   /** How long to wait for a lock, milliseconds. By default, not at all. */
   readonly busyTimeoutMs?: number;
+  /** Leaves out the added functions and extensions. */
+  readonly isBare?: boolean;
 }
 
 /** An SQLite error. `code` is the extended result code, such as `SQLITE_CONSTRAINT_UNIQUE`. */
@@ -108,7 +112,7 @@ export class StatementError extends Error {
 
 /** Converts an exception to an SQL error; undefined for any other exception. */
 export const sqlErrorFrom = (thrown: unknown): SqlError | undefined => {
-  if (thrown instanceof Database.SqliteError || thrown instanceof StatementError) {
+  if (isSqliteError(thrown) || thrown instanceof StatementError) {
     return { code: thrown.code, message: thrown.message };
   }
   // The binding checks some sizes itself, before SQLite would.
@@ -212,18 +216,38 @@ const wrapStatement = (prepared: Prepared): EngineStatement => {
   };
 };
 
+let openConnections = 0;
+
+/**
+ * Makes this thread open its connections with one of `sqliteVersions`. For a change, none may be
+ * open: an extension calls the SQLite that loaded it last, and two SQLites in one process do not
+ * see each other's locks.
+ */
+export const useSqlite = (version: string): void => {
+  if (version === currentSqlite()) return;
+  invariant(openConnections === 0, 'SQLite is changed only while no connection is open');
+  releaseLibraries();
+  loadBinding(version);
+};
+
 /**
  * Opens a database file, or `:memory:`, with all added functions and extensions.
  *
  * @throws SQLite errors; see {@link sqlErrorFrom}
  */
 export const openEngine = (path: string, options: EngineOptions): Engine => {
-  const database = new Database(path, {
+  const database = openDatabase(path, {
     readonly: options.readonly,
     fileMustExist: path !== ':memory:',
     timeout: options.busyTimeoutMs ?? 0,
   });
-  extendConnection(database);
+  if (options.isBare !== true) extendConnection(database);
+  openConnections += 1;
+  const close = (): void => {
+    if (!database.open) return;
+    database.close();
+    openConnections -= 1;
+  };
   const executeWithoutDefensive = (text: string): void => {
     database.unsafeMode(true);
     try {
@@ -265,8 +289,8 @@ export const openEngine = (path: string, options: EngineOptions): Engine => {
       };
       await database.backup(path, { progress });
     },
-    close: () => void database.close(),
-    [Symbol.dispose]: () => void database.close(),
+    close,
+    [Symbol.dispose]: close,
   };
   if (!options.readonly || !isConfined()) return engine;
   return withAttempts(engine, waitingForWriter(options.busyTimeoutMs ?? 0));

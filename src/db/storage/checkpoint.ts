@@ -20,7 +20,8 @@ export const runCheckpointRound = (
 ): void => {
   // Sync even if readers block the checkpoint, so that dirty pages do not pile up.
   syncFile(paths.writeAheadLog, files);
-  const engine = openEngine(paths.database, { readonly: false, busyTimeoutMs });
+  // Extensions would stay loaded in this thread, which can outlive a change of SQLite.
+  const engine = openEngine(paths.database, { readonly: false, busyTimeoutMs, isBare: true });
   try {
     applySettings(engine, [['synchronous', 'NORMAL', 1]]);
     engine.execute('PRAGMA wal_checkpoint(PASSIVE)');

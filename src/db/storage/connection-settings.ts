@@ -1,6 +1,8 @@
 // Connection pragmas. Each is read back, because SQLite silently ignores unknown ones.
 
 import { CodedError } from '#base/errors.ts';
+import { bindingNameOf } from '#base/sqlite-versions.ts';
+import { currentSqlite } from '#db/extensions/binding.ts';
 import type { Engine } from '#db/sqlite/connection.ts';
 import type { ClusterSettings } from './cluster-settings.ts';
 import { journalSizeLimitBytes } from './write-ahead-log.ts';
@@ -8,26 +10,14 @@ import { journalSizeLimitBytes } from './write-ahead-log.ts';
 /** A pragma, the value to set, and the value expected when it is read back. */
 type Setting = readonly [name: string, value: string, readBack: number | string];
 
-/** Earlier versions can corrupt a database when the WAL is reset (fixed in 3.51.3). */
-const oldestSqlite = [3, 51, 3] as const;
-
-/** @throws CodedError `storage_failed` for an SQLite that is too old */
+/** @throws CodedError `storage_failed` if the binding has another SQLite than entries expect */
 export const checkSqliteVersion = (engine: Engine): void => {
-  const version = String(engine.value('SELECT sqlite_version()'));
-  const parts = version.split('.').map(Number);
-  for (const [at, oldest] of oldestSqlite.entries()) {
-    const part = parts[at] ?? 0;
-    if (part > oldest) return;
-    if (part < oldest) {
-      throw new CodedError(
-        'storage_failed',
-        `SQLite ${version} is too old: its WAL can corrupt data`,
-        {
-          hint: `install the dependencies of this version (SQLite ${oldestSqlite.join('.')} or newer)`,
-        },
-      );
-    }
-  }
+  const [found, expected] = [String(engine.value('SELECT sqlite_version()')), currentSqlite()];
+  if (found === expected) return;
+  const message = `the package ${bindingNameOf(expected)} has SQLite ${found} instead of ${expected}`;
+  throw new CodedError('storage_failed', message, {
+    hint: 'Install the exact dependencies of this release.',
+  });
 };
 
 /**

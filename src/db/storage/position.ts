@@ -3,6 +3,7 @@
 
 import { CodedError } from '#base/errors.ts';
 import { invariant } from '#base/invariant.ts';
+import { firstSqlite, sqliteVersions } from '#base/sqlite-versions.ts';
 import { refuseNewerFormat } from '#base/version.ts';
 import {
   type Engine,
@@ -14,6 +15,10 @@ import { type MaintenanceKind, maintenanceKinds } from '#protocol/maintenance-co
 
 /** Version of the tables below and of the data directory's layout. */
 const formatVersion = 3;
+/** The same, in a database that names its SQLite. Stockade 2.0 would ignore that name. */
+const formatWithSqlite = 4;
+
+const sqliteKey = 'sqlite';
 
 /** What is recorded with every applied entry. */
 export interface Position {
@@ -93,6 +98,7 @@ const metadataTablesSql = `SELECT count(*) FROM sqlite_schema WHERE type = 'tabl
 export const hasMetadataTables = (engine: Engine): boolean => engine.value(metadataTablesSql) === 2;
 
 const formatVersionSql = "SELECT value FROM _stockade_values WHERE name = 'format'";
+const sqliteSql = `SELECT value FROM _stockade_values WHERE name = '${sqliteKey}'`;
 
 /** Creates the tables in a new database. Must run inside a transaction. */
 export const createMetadataTables = (engine: Engine): void => {
@@ -108,8 +114,19 @@ const checkFormatVersion = (engine: Engine): void => {
     });
   }
   const version = engine.value(formatVersionSql);
-  refuseNewerFormat('the database', version, formatVersion);
+  refuseNewerFormat('the database', version, formatWithSqlite);
   if (version === formatVersion) return;
+  if (version === formatWithSqlite) {
+    const sqlite = String(engine.value(sqliteSql));
+    if (sqliteVersions.includes(sqlite)) return;
+    throw new CodedError(
+      'format_too_new',
+      `the database needs SQLite ${sqlite}, which this release lacks`,
+      {
+        hint: 'Use the release of Stockade that wrote it, or a later one.',
+      },
+    );
+  }
   throw new CodedError(
     'data_directory_foreign',
     `the database has format ${String(version)}, this program reads ${formatVersion}`,
@@ -178,6 +195,17 @@ export class PositionStore {
     if (isSecret) this.#engine.execute('PRAGMA secure_delete = ON');
     this.#replaceValue.run({ anonymous: [name, value] });
     if (isSecret) this.#engine.execute('PRAGMA secure_delete = OFF');
+  }
+
+  /** The version of SQLite that executes the next entry. */
+  readSqlite(): string {
+    return String(this.readValue(sqliteKey) ?? firstSqlite);
+  }
+
+  writeSqlite(version: string): void {
+    if (version === firstSqlite) return;
+    this.writeValue(sqliteKey, version);
+    this.writeValue('format', BigInt(formatWithSqlite));
   }
 
   /** Fences older writers of this file: they stop when they see the new epoch. */

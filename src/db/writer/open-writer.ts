@@ -13,6 +13,7 @@ import { clearChanges } from '#db/changes/change-store.ts';
 import { type CaptureSettings, type OpenCapture, openCapture } from '#db/changes/open-capture.ts';
 import { defineDeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
+import { currentSqlite } from '#db/extensions/binding.ts';
 import { forgetPatterns } from '#db/extensions/regexp.ts';
 import { createLoadTable } from '#db/load/load-store.ts';
 import { type Engine, openEngine, sqlErrorFrom } from '#db/sqlite/connection.ts';
@@ -53,6 +54,7 @@ import {
   removePlaceholder,
   storedConfiguration,
 } from '#db/storage/stored-configuration.ts';
+import { useStoredSqlite } from '#db/storage/stored-sqlite.ts';
 import {
   type BackgroundCheckpointer,
   busyTimeoutMs,
@@ -65,7 +67,7 @@ import { Marker } from './marker.ts';
 import { eraseChanges, findRemnants } from './remnants.ts';
 import type { KeptWrite } from './session.ts';
 import { StateMachine } from './state-machine.ts';
-import type { AppliedBatch, WriteBatch, Writer } from './writer.ts';
+import type { AppliedBatch, WriteBatch, Writer, WriterEngine } from './writer.ts';
 
 export interface WriterOptions {
   /** Created if missing. */
@@ -215,6 +217,7 @@ const openCurrent = (options: WriterOptions): OpenGeneration => {
   resyncWal(paths.writeAheadLog, options.files);
   refuseCorruptWal(paths, options.files);
   resetWalIndex(paths.database, options.files);
+  useStoredSqlite(options.dataDirectory, options.files);
   const engine = openEngine(paths.database, { readonly: false, busyTimeoutMs });
   const nowMs = (): number => options.clock.monotonicMs();
   // Capture reads old page versions, which a background checkpoint could overwrite.
@@ -258,6 +261,11 @@ const eraseFrom = (generation: OpenGeneration): boolean => {
  */
 const syncThresholdMs = 1000;
 
+const writerEngine = (): WriterEngine => {
+  const { id, fingerprint } = ownEngine();
+  return { sqlite: currentSqlite(), engineId: id, fingerprint };
+};
+
 /** The writer on whichever generation is the current one. */
 const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
   const { dataDirectory, files } = options;
@@ -272,7 +280,7 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
     workMs += options.clock.monotonicMs() - startedMs;
     return result;
   };
-  /** Entries after a load or a vacuum are applied to the new generation. */
+  /** After a load, a vacuum or a switch of SQLite, the database is opened again for the rest. */
   const apply: Writer['apply'] = (entries, mustPause) => {
     const batch = timed(() => current.machine.apply(entries, mustPause));
     if (workMs > syncThresholdMs) current.writeAheadLog.sync();
@@ -280,10 +288,12 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
     current.capture?.follow();
     if (!batch.replaced) return batch;
     vacuumsSkipped += current.machine.vacuumsSkipped;
+    const before = currentSqlite();
     current.close();
     current = openCurrent(options);
+    const switched = currentSqlite() === before ? batch : { ...batch, switchedTo: writerEngine() };
     const rest = entries.filter(({ index }) => index > batch.appliedIndex);
-    return joinBatches(batch, apply(rest, mustPause));
+    return joinBatches(switched, apply(rest, mustPause));
   };
   const beforeCheckpoint = (): void => current.capture?.sync();
   /** Restarts the WAL now, because after a crash capture cannot resume in a WAL it has not seen. */
@@ -304,13 +314,11 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
         appliedTerm: term,
         schemaIndex,
         clusterTimeMs,
-        engineId: ownEngine().id,
+        ...writerEngine(),
         outcomeChain: chain,
-        unverifiedIndex: current.machine.unverifiedIndex,
         ...storedConfiguration(current.store),
       };
     },
-    engine: () => ownEngine().fingerprint,
     apply: (entries, mustPause) => {
       current.leader.rollback();
       const next = current.machine.position.index + 1;
@@ -334,12 +342,6 @@ const createWriter = (options: WriterOptions, lock: DataLock): Writer => {
       lastMs: readMaintenanceTimes(current.store),
       vacuumsSkipped: vacuumsSkipped + current.machine.vacuumsSkipped,
     }),
-    noteVerified: (index) => {
-      current.machine.noteVerified(index);
-      if (!current.leader.isIdle) return;
-      current.machine.commitNoOp();
-      current.capture?.follow();
-    },
     eraseConfiguration: () => {
       if (erasure === 'not-requested') erasure = 'pending';
       continueErasure();
@@ -426,6 +428,7 @@ const writerBytesLimit = {
 
 /** The result of two consecutive calls of `apply`. */
 export const joinBatches = (first: AppliedBatch, second: AppliedBatch): AppliedBatch => ({
+  ...(first.switchedTo && { switchedTo: first.switchedTo }),
   ...second,
   marks: [...first.marks, ...second.marks],
   outcomes: [...first.outcomes, ...second.outcomes],

@@ -20,6 +20,13 @@ import { firstRowidsSchema } from '#protocol/reserved-rowids.ts';
 
 const engineId = Type.String({ pattern: '^[\\x21-\\x7e]{1,128}$' });
 
+/** What executes the next entry: a version of SQLite, and its `EngineIdentity`. */
+const engine = {
+  sqlite: Type.String({ pattern: '^[0-9.]{1,16}$' }),
+  engineId,
+  fingerprint: Type.String({ pattern: '^[\\x20-\\x7e]{1,256}$' }),
+};
+
 export const blocked = fields({
   index: count(),
   /** Completes the sentence "The entry ...", for the operator. */
@@ -38,15 +45,15 @@ export const batch = fields({
   marks: Type.Array(fields({ index: count(), chain: bytes })),
   /** Outcomes that were asked for and that `execute` has not returned, in order. */
   outcomes: Type.Array(fields({ index: count(), outcome: outcomeSchema })),
-  /** Another file has replaced the database, so readers must reopen it. */
+  /** The database is another file, or needs another SQLite, so readers must reopen it. */
   replaced: flag,
+  /** Present if an entry has switched to another SQLite. */
+  switchedTo: maybe(fields(engine)),
   /** Indexes of the entries whose outcomes differ from their leader's, on the same engine. */
   mismatches: Type.Array(count()),
   /** The entry after `appliedIndex`, if it is blocked. This writer then applies nothing more. */
   blocked: maybe(blocked),
-  /** See db/storage/verification.ts. */
-  unverifiedIndex: count(),
-  /** The IDs of the engines with another SQLite build whose writes the batch has replayed. */
+  /** The IDs of the engines with other functions or extensions whose writes it has replayed. */
   otherEngines: Type.Array(engineId),
 });
 
@@ -98,14 +105,13 @@ export const state = fields({
   schemaIndex: count(),
   /** That of the last command. */
   clusterTimeMs: Type.Number(),
-  engineId,
+  ...engine,
   /** The outcome chain after `appliedIndex`, see `batch`. */
   outcomeChain: bytes,
   /** This and the next are empty in data format 3, where the node keeps them. */
   membership: membershipSchema,
   /** The encoded cluster record of the last configuration entry, base64; empty before the first. */
   clusterRecord: text,
-  unverifiedIndex: count(),
 });
 
 export const reap = fields({

@@ -5,12 +5,13 @@
 //
 // The outcome on the engine that executed an entry is the one that its client was told. If this
 // engine is another one and gets another outcome or other rows, it undoes the entry and stops
-// before it. If the entry has no digest of its rows, the database becomes unverified.
+// before it. Engines differ in the operator's extensions, or in a release's functions.
 
 import { CodedError } from '#base/errors.ts';
 import { invariant, unreachable } from '#base/invariant.ts';
 import type { FileEffects } from '#base/io/write-file-atomically.ts';
 import { batchOutcomesBytesMax } from '#base/limits.ts';
+import { isNewerSqlite, sqliteVersions } from '#base/sqlite-versions.ts';
 import type { DeterministicFunctions } from '#db/determinism/deterministic-functions.ts';
 import { haveSameArithmetic, haveSameBuild } from '#db/determinism/engine-fingerprint.ts';
 import { buildLoadedGeneration, loadGenerationName } from '#db/load/build-generation.ts';
@@ -34,18 +35,13 @@ import {
   type Position,
   type PositionStore,
 } from '#db/storage/position.ts';
-import {
-  readUnverifiedIndex,
-  updateUnverifiedIndex,
-  type VerificationChange,
-} from '#db/storage/verification.ts';
 import type { Command } from '#protocol/command.ts';
 import { decodeCommand } from '#protocol/command-codec.ts';
-import { commandKindOf, executedFirst } from '#protocol/command-kind.ts';
+import { commandKindOf } from '#protocol/command-kind.ts';
 import { decodeConfiguration, encodeConfiguration } from '#protocol/configuration-codec.ts';
 import { refusedFileResult } from '#protocol/load-errors.ts';
 import { decodeLoadStep, type LoadStep } from '#protocol/load-step.ts';
-import { decodeMaintenance, erasesResults } from '#protocol/maintenance-codec.ts';
+import { decodeMaintenance, erasesResults, sqliteSwitchIn } from '#protocol/maintenance-codec.ts';
 import { type Outcome, outcomeBytesOf } from '#protocol/outcome.ts';
 import { decodeProposal, type Execution, type Proposal } from '#protocol/proposal.ts';
 import { malformedMessage, noBytes } from '#protocol/protobuf.ts';
@@ -120,15 +116,11 @@ export class StateMachine {
   vacuumsSkipped = 0;
   /** Once it is set, `apply` ignores its entries. */
   blocked: BlockedEntry | undefined;
-  /** As committed. */
-  unverifiedIndex: number;
-  /** What the next commit adds to `unverifiedIndex`. */
-  #verificationChange: VerificationChange | undefined;
   #committed: Position;
   /** The position within the open transaction. */
   #open: Position;
   #openEntries: OpenEntry[] = [];
-  /** Another file has become the database, and this state machine is finished. */
+  /** Another file has become the database, or it needs another SQLite. This machine is finished. */
   #isReplaced = false;
   // For the next `AppliedBatch`:
   #marks: OutcomeMark[] = [];
@@ -145,7 +137,6 @@ export class StateMachine {
     this.runner = new StatementRunner({ engine, transactions, functions, limits, nowMs });
     this.idempotency = new IdempotencyStore(engine);
     this.loads = new LoadStore(engine, store);
-    this.unverifiedIndex = readUnverifiedIndex(store);
     this.#committed = store.read();
     this.#open = this.#committed;
   }
@@ -196,7 +187,6 @@ export class StateMachine {
       replaced: this.#isReplaced,
       mismatches: this.#mismatches.splice(0),
       ...(this.blocked && { blocked: this.blocked }),
-      unverifiedIndex: this.unverifiedIndex,
       otherEngines,
     };
   }
@@ -353,11 +343,6 @@ export class StateMachine {
     });
   }
 
-  /** Changes `unverifiedIndex` with the next commit. */
-  noteVerified(verifiedIndex: number): void {
-    this.#verificationChange = { verifiedIndex };
-  }
-
   #applyMissing(
     entries: readonly CommittedEntry[],
     oneByOne: boolean,
@@ -417,6 +402,8 @@ export class StateMachine {
     if (!isSameOutcome) return this.#block(entry, proposal, 'gets another outcome');
     if (Buffer.compare(execution.rowsDigest ?? noBytes, expected.rowsDigest ?? noBytes) !== 0)
       return this.#block(entry, proposal, 'stores other values');
+    const { engine = '' } = proposal;
+    if (!haveSameBuild(engine, this.options.engineId)) this.#otherEngines.add(engine);
     return outcome;
   }
 
@@ -491,6 +478,8 @@ export class StateMachine {
   }
 
   #maintain(entry: EntryId, proposal: Proposal): undefined {
+    const sqlite = sqliteSwitchIn(proposal.command);
+    if (sqlite !== undefined) return this.#switchSqlite(entry, proposal, sqlite);
     const kind = decodeMaintenance(proposal.command);
     if (kind === undefined) throw malformedMessage('maintenance of an unknown kind');
     // Erase the results before VACUUM copies the database, or they would stay in the copy's free
@@ -499,6 +488,23 @@ export class StateMachine {
     if (kind === 'optimize') this.#executeCommitted(entry, proposal, analyzeCommand, 0);
     else this.#vacuum(this.#positionAfter(entry, proposal, chainOf('')));
     if (!this.#isReplaced) this.options.store.writeValue(maintenanceKey(kind), proposal.timeMs);
+  }
+
+  /** Records the SQLite for the following entries. The caller must open the database again. */
+  #switchSqlite(entry: EntryId, proposal: Proposal, version: string): undefined {
+    const { store } = this.options;
+    if (!sqliteVersions.includes(version)) {
+      const reason = `switches the cluster to SQLite ${version}, which this release lacks`;
+      this.blocked = { index: entry.index, reason };
+      return;
+    }
+    this.#begin();
+    // Two leaders may each have proposed a switch.
+    const isNewer = isNewerSqlite(version, store.readSqlite());
+    if (isNewer) store.writeSqlite(version);
+    this.#moveTo(this.#positionAfter(entry, proposal, chainOf('')));
+    this.#commit();
+    this.#isReplaced = isNewer;
   }
 
   #vacuum(position: Position): void {
@@ -601,30 +607,12 @@ export class StateMachine {
 
   #commit(): void {
     if (this.transactions.open) {
-      const unverifiedIndex = this.#storeVerification();
       this.options.store.write(this.#open);
       if (!this.transactions.commit()) this.#mismatches.push(this.#open.index);
       this.#committed = this.#open;
-      this.unverifiedIndex = unverifiedIndex;
-      this.#verificationChange = undefined;
     }
     this.#openEntries = [];
     this.runner.reset();
-  }
-
-  /** Takes account of the open entries. Writes nothing while engines are equal. */
-  #storeVerification(): number {
-    const { store, engineId } = this.options;
-    let change = this.#verificationChange;
-    for (const open of this.#openEntries) {
-      if (!('proposal' in open)) continue;
-      const { engine = engineId, execution, command } = open.proposal;
-      if (haveSameBuild(engine, engineId) || !executedFirst[commandKindOf(command)]) continue;
-      this.#otherEngines.add(engine);
-      if (execution?.rowsDigest === undefined)
-        change = { ...change, unverifiedIndex: open.entry.index };
-    }
-    return change === undefined ? this.unverifiedIndex : updateUnverifiedIndex(store, change);
   }
 
   #positionAfter(

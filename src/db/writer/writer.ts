@@ -59,7 +59,7 @@ export interface WriteBatch<Request = TicketedRequest> extends Timed {
   /** The index of the first entry: the applied index plus one. */
   readonly firstIndex: number;
   readonly requests: readonly Request[];
-  /** A member has another SQLite build, so the entries get a digest of their rows. */
+  /** A member has other functions or extensions, so the entries get a digest of their rows. */
   readonly digestsRows?: boolean;
 }
 
@@ -159,6 +159,8 @@ export interface HeldFinish extends TransactionCommit, Timed {
 /** The committed position of the database. */
 export type WriterState = Message<typeof results.state>;
 
+export type WriterEngine = NonNullable<AppliedBatch['switchedTo']>;
+
 export type Remnants = Message<typeof results.remnants>;
 
 /** The result of `reap`. */
@@ -175,8 +177,6 @@ export interface MaintenanceStatus {
 /** An open writer. Every method is synchronous. Only `apply` and `commit` commit entries. */
 export interface Writer {
   readonly state: WriterState;
-  /** The fingerprint of the engine, see engine-fingerprint.ts. */
-  engine(): string;
   /**
    * Rolls back any open transaction, then applies and commits the entries.
    *
@@ -212,8 +212,6 @@ export interface Writer {
   /** Bytes of the free pages, which are filled before the file grows. */
   reusableBytes(): number;
   maintained(): MaintenanceStatus;
-  /** The content after this entry is right. An open transaction stores that. @throws as `apply` */
-  noteVerified(index: number): void;
   /**
    * Erases the members and users from the database and its WAL. If a transaction or a reader is in
    * the way, `maintain` continues. Returns whether that is done, and no earlier generation is left.

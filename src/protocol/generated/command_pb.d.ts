@@ -71,8 +71,9 @@ export interface Maintenance {
   credentialId?: string;
   clientAddress?: string;
   erasesResults?: boolean;
+  sqlite?: string;
 }
 
 export declare const MaintenanceSchema: Schema<Maintenance>;
 
-export declare const Maintenance_Kind: {"UNSPECIFIED":0,"VACUUM":1,"OPTIMIZE":2};
+export declare const Maintenance_Kind: {"UNSPECIFIED":0,"VACUUM":1,"OPTIMIZE":2,"SWITCH_SQLITE":3};

@@ -273,6 +273,11 @@ const descriptor = {
          "oneof": [
           "erasesResults"
          ]
+        },
+        "_sqlite": {
+         "oneof": [
+          "sqlite"
+         ]
         }
        },
        "fields": {
@@ -322,6 +327,13 @@ const descriptor = {
          "options": {
           "proto3_optional": true
          }
+        },
+        "sqlite": {
+         "type": "string",
+         "id": 8,
+         "options": {
+          "proto3_optional": true
+         }
         }
        },
        "nested": {
@@ -329,7 +341,8 @@ const descriptor = {
          "values": {
           "KIND_UNSPECIFIED": 0,
           "KIND_VACUUM": 1,
-          "KIND_OPTIMIZE": 2
+          "KIND_OPTIMIZE": 2,
+          "KIND_SWITCH_SQLITE": 3
          }
         }
        }
@@ -347,4 +360,4 @@ export const IdempotencySchema = { descriptor, name: '.stockade.v1.Idempotency' 
 export const InteractiveSchema = { descriptor, name: '.stockade.v1.Interactive' };
 export const CommandSchema = { descriptor, name: '.stockade.v1.Command' };
 export const MaintenanceSchema = { descriptor, name: '.stockade.v1.Maintenance' };
-export const Maintenance_Kind = {"UNSPECIFIED":0,"VACUUM":1,"OPTIMIZE":2};
+export const Maintenance_Kind = {"UNSPECIFIED":0,"VACUUM":1,"OPTIMIZE":2,"SWITCH_SQLITE":3};

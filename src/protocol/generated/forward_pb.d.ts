@@ -142,4 +142,5 @@ export interface Maintenance {
   credentialId?: string;
   clientAddress?: string;
   erasesResults?: boolean;
+  sqlite?: string;
 }

@@ -628,6 +628,11 @@ const descriptor = {
          "oneof": [
           "erasesResults"
          ]
+        },
+        "_sqlite": {
+         "oneof": [
+          "sqlite"
+         ]
         }
        },
        "fields": {
@@ -677,6 +682,13 @@ const descriptor = {
          "options": {
           "proto3_optional": true
          }
+        },
+        "sqlite": {
+         "type": "string",
+         "id": 8,
+         "options": {
+          "proto3_optional": true
+         }
         }
        },
        "nested": {
@@ -684,7 +696,8 @@ const descriptor = {
          "values": {
           "KIND_UNSPECIFIED": 0,
           "KIND_VACUUM": 1,
-          "KIND_OPTIMIZE": 2
+          "KIND_OPTIMIZE": 2,
+          "KIND_SWITCH_SQLITE": 3
          }
         }
        }

@@ -20,6 +20,7 @@ export interface JoinRequest {
   httpsRequest: string;
   probe: Uint8Array;
   signature: Uint8Array;
+  sqliteVersions?: string;
 }
 
 export declare const JoinRequestSchema: Schema<JoinRequest>;

@@ -18,6 +18,13 @@ const descriptor = {
        }
       },
       "JoinRequest": {
+       "oneofs": {
+        "_sqliteVersions": {
+         "oneof": [
+          "sqliteVersions"
+         ]
+        }
+       },
        "fields": {
         "format": {
          "type": "uint32",
@@ -63,6 +70,14 @@ const descriptor = {
         "signature": {
          "type": "bytes",
          "id": 10
+        },
+        "sqliteVersions": {
+         "type": "string",
+         "id": 11,
+         "protoName": "sqlite_versions",
+         "options": {
+          "proto3_optional": true
+         }
         }
        }
       },

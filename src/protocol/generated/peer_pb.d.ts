@@ -179,7 +179,6 @@ export interface OutcomeNote {
   appliedIndex: number;
   marks: OutcomeMark[];
   quarantined: boolean;
-  verified?: boolean;
 }
 
 export declare const OutcomeNoteSchema: Schema<OutcomeNote>;

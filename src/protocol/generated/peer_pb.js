@@ -487,13 +487,6 @@ const descriptor = {
          }
         },
         "OutcomeNote": {
-         "oneofs": {
-          "_verified": {
-           "oneof": [
-            "verified"
-           ]
-          }
-         },
          "fields": {
           "version": {
            "type": "uint32",
@@ -512,15 +505,14 @@ const descriptor = {
           "quarantined": {
            "type": "bool",
            "id": 4
-          },
-          "verified": {
-           "type": "bool",
-           "id": 5,
-           "options": {
-            "proto3_optional": true
-           }
           }
-         }
+         },
+         "reserved": [
+          [
+           5,
+           5
+          ]
+         ]
         },
         "OutcomeMark": {
          "fields": {

@@ -48,6 +48,7 @@ export const openAdmin = async (options: AdminOptions): Promise<OpenAdmin> => {
       await tryRefresh(node.outsideFiles.storeFile);
       return offeredSettings(config, node.outsideFiles.storeFile);
     },
+    sqlite: () => node.writes.feed.engine?.sqlite ?? '',
     log,
     refusals: new ThrottledLog(log, () => effects.clock.monotonicMs()),
     wallMs: () => effects.clock.wallMs(),

@@ -92,7 +92,7 @@ test('a confined writer', async (t) => {
       writeFileSync(other, '');
       const { pid } = supervisor;
       await supervisor.removeLeftovers(true);
-      await supervisor.engine();
+      await supervisor.durableIndex();
       assert.deepEqual([supervisor.pid, existsSync(other)], [pid, false]);
       await eventually('each is named in the log', async () =>
         stuck.every((path) => output.some((line) => line.startsWith(`${path} cannot be removed`))),
@@ -103,15 +103,15 @@ test('a confined writer', async (t) => {
   await t.test('IPC-07 has its errors cut, and only its first failure logged', async () => {
     const writer = await current();
     void forge((message) => ({ ...message, error: { code: 'internal', message: huge } }));
-    assert.ok((await writer.calls.engine().catch(messageOf)).length <= 16_384);
+    assert.ok(String(await writer.calls.usedBytes().catch(messageOf)).length <= 16_384);
     lines.length = 0;
     for (let count = 0; count < 3; count++) {
       const request = { code: 'internal', message: huge, hint: huge, isDamaged: false };
       const sent = forge(() => ({ method: 'failed', request }));
-      writer.calls.engine().catch(() => undefined);
+      writer.calls.usedBytes().catch(() => undefined);
       await sent;
     }
-    await writer.calls.engine();
+    await writer.calls.usedBytes();
     assert.equal(lines.length, 1);
     assert.ok(lines.join().length < 40_000);
   });

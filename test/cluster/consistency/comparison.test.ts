@@ -5,55 +5,22 @@ import { type ComparisonResult, compareReplicas } from '#cluster/consistency/com
 import { compareHashes } from '#cluster/consistency/content-check.ts';
 import type { HashResult } from '#cluster/consistency/content-hasher.ts';
 
-/** Content by node, `?` if unknown. Upper case are voters, lower case learners. A is leader.
- * A content that ends in `*` is unverified. */
+/** Content by node, `?` if unknown. Upper case are voters, lower case learners. A is leader. */
 const compare = (contents: Readonly<Record<string, string>>): ComparisonResult => {
   const names = Object.keys(contents);
   return compareReplicas({
     self: 'A',
     voters: names.filter((name) => name === name.toUpperCase()),
     others: names.filter((name) => name !== 'A'),
-    unverified: names.filter((name) => contents[name]?.endsWith('*')),
     relation: (left, right) => {
       if (contents[left] === '?' || contents[right] === '?') return 'unknown';
-      return contents[left]?.[0] === contents[right]?.[0] ? 'same' : 'different';
+      return contents[left] === contents[right] ? 'same' : 'different';
     },
   });
 };
 
 const cases: readonly (readonly [string, Readonly<Record<string, string>>, ComparisonResult])[] = [
   ['all agree', { A: 'x', B: 'x', C: 'x' }, { kind: 'agree' }],
-  [
-    'an unverified majority differs from the leader',
-    { A: 'x', B: 'y*', C: 'y*' },
-    { kind: 'followers-differ', nodes: ['B', 'C'] },
-  ],
-  [
-    'an unverified leader and its majority differ from one',
-    { A: 'y*', B: 'y*', C: 'x' },
-    { kind: 'leader-differs', nodes: ['C'] },
-  ],
-  [
-    'an unverified node matches a verified one, and votes',
-    { A: 'x', B: 'y', C: 'y*' },
-    { kind: 'leader-differs', nodes: ['B', 'C'] },
-  ],
-  ['no node is verified', { A: 'x*', B: 'x*', C: 'y*' }, { kind: 'no-majority', nodes: ['C'] }],
-  [
-    'the only verified node is unknown',
-    { A: 'x*', B: 'y*', C: '?' },
-    { kind: 'no-majority', nodes: ['B'] },
-  ],
-  [
-    'the verified nodes differ from each other',
-    { A: 'x*', B: 'y', C: 'z' },
-    { kind: 'no-majority', nodes: ['B', 'C'] },
-  ],
-  [
-    'only a learner is verified',
-    { A: 'x*', B: 'x*', l: 'y' },
-    { kind: 'no-majority', nodes: ['l'] },
-  ],
   ['all followers are unknown', { A: 'x', B: '?', C: '?' }, { kind: 'agree' }],
   ['one of three differs', { A: 'x', B: 'x', C: 'y' }, { kind: 'followers-differ', nodes: ['C'] }],
   [

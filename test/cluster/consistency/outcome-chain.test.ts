@@ -59,10 +59,9 @@ test('a note round-trips; another version, a short chain or garbage is rejected'
       { index: 512, chain: chain(6) },
     ],
     quarantined: true,
-    verified: false,
   };
   assert.deepEqual(decodeNote(encodeNote(note)), note);
-  const emptyNote = { appliedIndex: 0, marks: [], quarantined: false, verified: true };
+  const emptyNote = { appliedIndex: 0, marks: [], quarantined: false };
   assert.deepEqual(decodeNote(encodeNote(emptyNote)), emptyNote);
   const newerVersion = encodeNote(emptyNote);
   newerVersion[1] = 2;

@@ -118,9 +118,9 @@ test('a copy does not outvote the outcomes of another replica either', async (t)
   comparison.own.add({ index: 12, chain: 'wrong' });
   for (const [name, chain] of Object.entries({ b: 'right', c: 'wrong' })) {
     const marks = [{ index: 12, chain }];
-    comparison.record(name, { appliedIndex: 12, marks, quarantined: false, verified: true });
+    comparison.record(name, { appliedIndex: 12, marks, quarantined: false });
   }
-  const result = () => comparison.result('a', three, three, [], (x, y) => leader.outnumber(x, y));
+  const result = () => comparison.result('a', three, three, (x, y) => leader.outnumber(x, y));
   assert.equal(result().kind, 'followers-differ');
   leader.recordCopy('a', 'c', 10);
   assert.equal(result().kind, 'no-majority');

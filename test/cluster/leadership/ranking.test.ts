@@ -40,7 +40,6 @@ const noFaults: ReportedFaults = {
   apiFailing: false,
   dataUnusable: false,
   notServing: false,
-  unverified: false,
   avoidsLeadership: false,
   applying: false,
   notReady: false,
@@ -123,7 +122,6 @@ test('each fault that moves a leader does so after two seconds, and the others n
     processStalled: 'transfers to b at 2',
     apiFailing: 'transfers to b at 2',
     dataUnusable: 'transfers to b at 2',
-    unverified: 'transfers to b at 2',
     avoidsLeadership: 'transfers to b at 2',
     notServing: 'stays',
     applying: 'stays',
@@ -139,7 +137,7 @@ test('a leader moves only to a fit or impaired voter with a strictly better rank
       for (const name of [b, c]) reports.set(name, { ...fit, rank });
       return run().slice(0, 5);
     });
-  assert.deepEqual(outcomesWith('unverified'), [
+  assert.deepEqual(outcomesWith('avoidsLeadership'), [
     'trans',
     'stays',
     'stays',
@@ -268,7 +266,7 @@ test('only voters that themselves report a low or full disk can leave no quorum 
 
 test('a leader whose own vote is needed first waits whether its disk hangs', () => {
   const { faults, run } = createLeader(['a', 'b']);
-  faults.unverified = true;
+  faults.avoidsLeadership = true;
   const hangLater = (tick: number): void => {
     faults.logStalled = tick >= 5;
   };
@@ -448,9 +446,9 @@ test('a node that gave up for its disk can lead again as soon as the disk recove
 test('a node that gives up again stays impaired for twice as long each time', () => {
   const { node, faults, watch, acknowledge, run, follow, tick } = createLeader();
   const giveUp = (): number => {
-    faults.unverified = true;
+    faults.avoidsLeadership = true;
     assert.match(run(), /^transfers/);
-    faults.unverified = false;
+    faults.avoidsLeadership = false;
     follow();
     let ticks = 0;
     for (tick(); watch.report.rank === ranks.impaired; tick()) ticks += 1;

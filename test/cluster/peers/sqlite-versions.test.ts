@@ -6,7 +6,7 @@ import { nodeNameFrom, storeIdFrom } from '#base/identity/names.ts';
 import { EngineFingerprints, engineRefusal } from '#cluster/peers/sqlite-versions.ts';
 import type { PeerIdentity } from '#replication/transport/transport.ts';
 
-const own = 'sqlite=3.54.1 source=aa options=bb arch=x64 floats=cc';
+const own = 'sqlite=3.54.1 source=aa options=bb extensions=ee arch=x64 floats=cc';
 
 const peer = (engine: string): PeerIdentity => ({
   name: nodeNameFrom('n2'),
@@ -39,10 +39,25 @@ test('differing engines are listed and other refusals are preserved', () => {
   const engines = new EngineFingerprints(own);
   assert.equal(engines.admit(peer(own), admitted), admitted);
   assert.deepEqual([...engines.others], []);
-  const newer = own.replace('3.54.1', '3.55.0');
+  const newer = own.replace('ee', 'ef');
   assert.equal(engines.admit(peer(newer), admitted), admitted);
   assert.deepEqual([...engines.others], [['n2', newer]]);
   const refused = { kind: 'refused', reason: 'removed' } as const;
   assert.equal(engines.admit(peer(own.replace('x64', 'arm64')), refused), refused);
   assert.equal(engines.admit(peer(own.replace('x64', 'arm64')), admitted).kind, 'refused');
+});
+
+test('across a switch of SQLite, only the architecture and the extensions are compared', () => {
+  const switched = own.replace('3.54.1', '3.55.0').replace('aa', 'ab').replace('cc', 'dd');
+  const engines = new EngineFingerprints(own);
+  assert.deepEqual(engines.sqliteVersionsOf('n2'), ['3.54.1']);
+  engines.admit(peer(`${own} has=3.54.1,3.55.0`), admitted);
+  assert.deepEqual(engines.sqliteVersionsOf('n2'), ['3.54.1', '3.55.0']);
+  assert.equal(engines.others.size, 0);
+  engines.own = switched;
+  assert.equal(engines.others.size, 0);
+  assert.equal(engines.admit(peer(own.replace('ee', 'ef')), admitted), admitted);
+  assert.equal(engines.others.size, 1);
+  for (const engine of [own.replace('x64', 'arm64'), switched.replace('dd', 'cc')])
+    assert.equal(engines.admit(peer(engine), admitted).kind, 'refused');
 });

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { temporaryDirectory, writerIn } from '#test/db/support.ts';
 
 test('the fingerprint is stable and covers version, source, options, functions, extensions, architecture and arithmetic', (t) => {
-  const engine = (): string => writerIn(t, temporaryDirectory(t)).engine();
+  const engine = (): string => writerIn(t, temporaryDirectory(t)).state.fingerprint;
   const line = engine();
   assert.match(
     line,
@@ -15,7 +15,7 @@ test('the fingerprint is stable and covers version, source, options, functions, 
 });
 
 test('floating-point results match the recorded digest', (t) => {
-  const floats = /floats=(\w+)/.exec(writerIn(t, temporaryDirectory(t)).engine())?.[1];
+  const floats = /floats=(\w+)/.exec(writerIn(t, temporaryDirectory(t)).state.fingerprint)?.[1];
   // Nodes with different digests refuse each other, so a change breaks rolling upgrades.
   assert.equal(floats, 'fa8fdd762889589d');
 });

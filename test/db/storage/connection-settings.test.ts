@@ -14,17 +14,13 @@ const engineOf = (version: string): Engine => {
   return engine;
 };
 
-test('an SQLite whose write-ahead log can corrupt data is refused, newer ones are not', () => {
-  for (const version of ['3.51.2', '3.50.9', '2.99.99']) {
-    const engine = engineOf(version);
+test('a binding with another SQLite than the release names is refused, even a newer one', () => {
+  for (const version of ['3.51.2', '4.0.0']) {
+    using engine = engineOf(version);
     assert.throws(() => checkSqliteVersion(engine), { code: 'storage_failed' }, version);
-    engine.close();
   }
-  for (const version of ['3.51.3', '3.52.0', '4.0.0']) {
-    const engine = engineOf(version);
-    checkSqliteVersion(engine);
-    engine.close();
-  }
+  using engine = openEngine(':memory:', { readonly: false });
+  checkSqliteVersion(engine);
 });
 
 test('a setting that SQLite ignores is an error', () => {

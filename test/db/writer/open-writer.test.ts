@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import Database from 'better-sqlite3';
 import { CodedError } from '#base/errors.ts';
 import { InvariantError } from '#base/invariant.ts';
+import { firstSqlite } from '#base/sqlite-versions.ts';
 import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
 import type { CommittedEntry } from '#db/writer/writer.ts';
 import { encodeClusterRecord } from '#protocol/cluster-record-codec.ts';
@@ -115,7 +116,6 @@ test('state reports the applied position, also after a restart', (t) => {
       outcomes: [3],
       replaced: false,
       mismatches: [],
-      unverifiedIndex: 0,
       otherEngines: [],
     },
   );
@@ -133,8 +133,9 @@ test('state reports the applied position, also after a restart', (t) => {
     },
     clusterRecord: clusterRecord.toString('base64'),
     clusterTimeMs: 0,
+    sqlite: firstSqlite,
     engineId: ownEngine().id,
-    unverifiedIndex: 0,
+    fingerprint: ownEngine().fingerprint,
   };
   assert.deepEqual(writer.state, expected);
   writer.close();

@@ -1,4 +1,5 @@
-// Writes that have the same outcome on two real SQLite builds, and store different values.
+// Writes that have the same outcome on two engines, and store different values. An older SQLite
+// stands for an engine with another version of an extension, because any write can show it.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
@@ -7,7 +8,7 @@ import { deserialize, serialize } from 'node:v8';
 import { codeCacheEnvironment } from '#base/io/code-cache.ts';
 import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
 import type { AppliedBatch, CommittedEntry, RequestResult, Writer } from '#db/writer/writer.ts';
-import { decodeProposal, encodeProposal } from '#protocol/proposal.ts';
+import { decodeProposal } from '#protocol/proposal.ts';
 import { contentIn } from '../invariance/database-content.ts';
 import {
   dataOf,
@@ -165,10 +166,7 @@ test('another SQLite build stops before a write if, and only if, it stores other
       const [different, same] = batches.slice(2 * at);
       assert.match(different?.blocked?.reason ?? 'not blocked', /stores other values$/);
       assert.equal(different?.appliedIndex, 1);
-      assert.deepEqual(
-        [same?.blocked, same?.appliedIndex, same?.unverifiedIndex],
-        [undefined, 2, 0],
-      );
+      assert.deepEqual([same?.blocked, same?.appliedIndex], [undefined, 2]);
     });
   }
 });
@@ -187,7 +185,7 @@ test('an interactive transaction has one digest, of all its steps', (t) => {
   );
 });
 
-test('a write without a digest makes another build unverified, but not the same one', (t) => {
+test('a write without a digest is applied, and another build reports its engine', (t) => {
   const [log, large] = [new Log(t), new Log(t)];
   log.send(plain);
   log.send(`UPDATE t SET b = ${differing}`, false);
@@ -196,37 +194,9 @@ test('a write without a digest makes another build unverified, but not the same 
     WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 300)
     INSERT INTO t(v) SELECT zeroblob(16384) FROM n`);
   assert.doesNotMatch(large.send('UPDATE t SET v = zeroblob(16384) WHERE rowid = 1'), /error/);
-  for (const batch of applyWithOlderSqlite(t, [log, large])) {
-    const { blocked, unverifiedIndex, otherEngines } = batch;
-    assert.deepEqual([blocked, unverifiedIndex, otherEngines], [undefined, 2, [ownEngine().id]]);
-  }
-  const { unverifiedIndex, otherEngines } = writerIn(t, temporaryDirectory(t)).apply(log.entries);
-  assert.deepEqual([unverifiedIndex, otherEngines], [0, []]);
-});
-
-test('a database stays unverified across a restart, until its last such entry is verified', (t) => {
-  const directory = temporaryDirectory(t);
-  const log = new Log(t);
-  for (const sql of ['CREATE TABLE t(a)', 'INSERT INTO t VALUES (1)']) log.send(sql, false);
-  const engine = ownEngine().id.replace(/\/\w+\//, '/00000000/');
-  const follower = writerIn(t, directory);
-  follower.apply(
-    log.entries.map((entry) => ({
-      ...entry,
-      data: encodeProposal({ ...decodeProposal(entry.data), engine }),
-    })),
-  );
-  follower.close();
-  const afterRestart = (verifiedIndex: number): number => {
-    const writer = writerIn(t, directory);
-    writer.noteVerified(verifiedIndex);
-    writer.close();
-    const reopened = writerIn(t, directory);
-    const { unverifiedIndex } = reopened.state;
-    reopened.close();
-    return unverifiedIndex;
-  };
-  assert.deepEqual([0, 1, 2].map(afterRestart), [2, 2, 0]);
+  for (const { blocked, otherEngines } of applyWithOlderSqlite(t, [log, large]))
+    assert.deepEqual([blocked, otherEngines], [undefined, [ownEngine().id]]);
+  assert.deepEqual(writerIn(t, temporaryDirectory(t)).apply(log.entries).otherEngines, []);
 });
 
 test('only the entries that ask for a digest run with its triggers, on every node', (t) => {

@@ -1,5 +1,5 @@
-// An upgrade of three nodes under load, from a SQLite that lacks concat_ws(). Whatever a client was
-// told must stay true. The steps build on each other.
+// An upgrade of three nodes under load, from an engine that lacks a function, as one without an
+// extension does. Whatever a client was told must stay true. The steps build on each other.
 import assert from 'node:assert/strict';
 import { chmodSync, cpSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -62,7 +62,7 @@ class Clients {
   }
 }
 
-test('an upgrade between SQLite versions', async (t) => {
+test('an upgrade between engines with different functions', async (t) => {
   const cluster = await Cluster.withoutNodes(3);
   t.after(() => cluster.remove());
   const { admin } = cluster.file;

@@ -14,10 +14,13 @@ import { readDirectoryIdentity } from '#config/data-directory/node-files.ts';
 import { contentHashOf } from '#test/backup/support.ts';
 import { temporaryDirectory } from '#test/db/support.ts';
 import { skipOutsideCi } from '#test/e2e/infrastructure/programs.ts';
-import { RunningCommand, stockade } from '#test/harness/command.ts';
+import { programWithNextSqlite } from '#test/e2e/support/other-engine.ts';
+import { RunningCommand } from '#test/harness/command.ts';
 import { freePortBase } from '#test/harness/ports.ts';
 import { sendRequest } from '#test/harness/request.ts';
 import { retryUntilReady } from '#test/harness/retry.ts';
+import { isFullSize } from '#test/support/full-size.ts';
+import { stockadeProgram } from '#test/support/programs.ts';
 import { filesWith, secretsIn } from '#test/support/secret-files.ts';
 import type { ReleaseData } from './release-data-main.ts';
 
@@ -36,18 +39,23 @@ const issueCertificates = (root: string): string => {
   return authority.trust('client');
 };
 
-const succeed = async (...args: readonly string[]): Promise<string> => {
-  const { code, stdout, stderr } = await stockade(args);
-  assert.equal(code, 0, stderr);
-  return stdout;
+const builds = {
+  'this release': () => stockadeProgram,
+  ...(isFullSize && { 'a build with the next SQLite': programWithNextSqlite }),
 };
+const cases = readdirSync(releases).flatMap((name) =>
+  Object.entries(builds).map(([build, programIn]) => ({ name, build, programIn })),
+);
 
 test('this minor version has its data', () => {
   assert.ok(readdirSync(releases).includes(`${version.replace(/\d+$/, '0')}.tar.gz`));
 });
 
-for (const name of readdirSync(releases)) {
-  test(`the data in ${name}`, async (t) => {
+for (const { name, build, programIn } of cases) {
+  test(`${build} opens the data in ${name}`, async (t) => {
+    const program = programIn(temporaryDirectory(t));
+    const succeed = async (...args: readonly string[]): Promise<string> =>
+      (await new RunningCommand(args, { program }).expectExit()).stdout;
     const root = temporaryDirectory(t);
     execFileSync('tar', ['-xzf', join(releases, name), '--no-same-owner', '-C', root]);
     const expected = JSON.parse(readFileSync(join(root, 'expected.json'), 'utf8')) as ReleaseData;
@@ -68,10 +76,13 @@ for (const name of readdirSync(releases)) {
     const agent = new Agent({ ca: issueCertificates(root) });
     const port = await freePortBase(1);
     const start = async (t: TestContext, ...flags: readonly string[]): Promise<RunningCommand> => {
-      const node = new RunningCommand([
-        ...['run', '--config', join(root, 'n1', 'node.yaml'), ...flags],
-        ...['--http.listen', `127.0.0.1:${port}`, '--peer.listen', `127.0.0.1:${port + 1}`],
-      ]);
+      const node = new RunningCommand(
+        [
+          ...['run', '--config', join(root, 'n1', 'node.yaml'), ...flags],
+          ...['--http.listen', `127.0.0.1:${port}`, '--peer.listen', `127.0.0.1:${port + 1}`],
+        ],
+        { program },
+      );
       t.after(() => node.stop());
       await node.waitForOutput(/"msg":"serving"/);
       return node;

@@ -1,35 +1,48 @@
 // Copies of the program that run on another SQLite: a real one, or this one with renamed functions.
 import assert from 'node:assert/strict';
-import { cpSync, existsSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, globSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
+import { newestSqlite, sqliteVersions } from '#base/sqlite-versions.ts';
+import { nextBinding, nextSqlite, withSqliteVersions } from '#test/support/next-sqlite.ts';
 import { stockadeProgram } from '#test/support/programs.ts';
 
 const modules = join(import.meta.dirname, '..', '..', '..', 'node_modules');
+const ownBinding = join(modules, 'better-sqlite3');
 const programs = join(stockadeProgram, '..', '..', '..');
 
 const library = join('prebuilds', `${process.platform}-${process.arch}.node`);
 
-/** Copies the program to `copy`, with the package `binding` in the place of better-sqlite3. */
-const copyProgram = (copy: string, binding: string): string => {
+const copyBinding = (source: string, copy: string, name: string): void => {
+  for (const path of ['package.json', 'lib', library])
+    cpSync(join(source, path), join(copy, 'node_modules', name, path), { recursive: true });
+};
+
+/** Copies the program to `copy`, with the directory `binding` in the place of better-sqlite3. */
+const copyProgram = (copy: string, binding = ownBinding): string => {
   for (const name of ['src', 'certs-tool', 'package.json']) {
     if (existsSync(join(programs, name)))
       cpSync(join(programs, name), join(copy, name), { recursive: true });
   }
   // Node.js finds the changed package first, and the others one directory further up.
   symlinkSync(modules, join(copy, '..', 'node_modules'));
-  for (const name of ['package.json', 'lib', library]) {
-    const target = join(copy, 'node_modules', 'better-sqlite3', name);
-    cpSync(join(modules, binding, name), target, { recursive: true });
-  }
+  copyBinding(binding, copy, 'better-sqlite3');
   return join(copy, relative(programs, stockadeProgram));
 };
 
 /**
- * Creates a copy with better-sqlite3 13.0.3 in the new directory `target`, and returns its main
- * program. That SQLite lacks the date modifier 'end of month', and returns NULL for it.
+ * Creates a copy in the new directory `target` that stands for a later release, and returns its
+ * main program. It has the changes of docs/internals/releasing.md#taking-a-new-sqlite.
  */
-export const programWithOlderSqlite = (target: string): string =>
-  copyProgram(join(target, 'program'), 'better-sqlite3-other');
+export const programWithNextSqlite = (target: string): string => {
+  const copy = join(target, 'program');
+  const program = copyProgram(copy, nextBinding());
+  copyBinding(ownBinding, copy, `better-sqlite3-${newestSqlite}`);
+  for (const name of globSync('src/**/*.{js,ts}', { cwd: copy })) {
+    const source = readFileSync(join(copy, name), 'utf8');
+    writeFileSync(join(copy, name), withSqliteVersions(source, [...sqliteVersions, nextSqlite]));
+  }
+  return program;
+};
 
 /**
  * Creates a copy in the new directory `target`, and returns its main program.
@@ -41,7 +54,7 @@ export const programWithEngine = (
   renames: Readonly<Record<string, string>>,
 ): string => {
   const copy = join(target, 'program');
-  const program = copyProgram(copy, 'better-sqlite3');
+  const program = copyProgram(copy);
   const binding = join(copy, 'node_modules', 'better-sqlite3');
   const original = readFileSync(join(binding, library));
   const changed = Buffer.from(original);

@@ -193,7 +193,6 @@ const faultsOf = ({
     apiFailing: false,
     dataUnusable: false,
     notServing,
-    unverified: false,
     avoidsLeadership: machine.config.node.avoidLeadership,
     applying: database.applyingMs >= behindMs,
     notReady: notServing || !disk.canAppend || rankWatch.stalls.isCutOff,

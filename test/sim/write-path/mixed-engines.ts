@@ -1,15 +1,19 @@
 // Nodes with two engines, which are upgraded as they restart. The real BlockedApply gets a node
 // past an entry that it cannot reproduce. The operator steps in only if no voter has applied it.
 // A leader knows only the engines of the nodes that it can reach, so some entries lack a digest.
+//
+// In some runs, a restart may also bring or remove a second SQLite, to which the leader switches.
 
 import { BlockedApply } from '#cluster/consistency/blocked-apply.ts';
+import { awaitedMembers } from '#cluster/membership/sqlite-switch.ts';
 import { membersOf } from '#raft/configuration.ts';
 import type { NodeId } from '#raft/types.ts';
+import { ownWriteOf } from '#server/maintenance.ts';
 import { leadersOf } from '#test/sim/disk-faults.ts';
 import { type Incarnation, isIntact, type SimNode } from '#test/sim/sim-node.ts';
 import type { World } from '#test/sim/world.ts';
+import { encode } from './model-database.ts';
 import type { Installation, ModelWriter } from './model-writer.ts';
-import { checkContent, StoredValues } from './stored-values.ts';
 
 /** The simulated timeouts are this much shorter than the real ones. */
 const timeScale = 50;
@@ -22,8 +26,8 @@ export class MixedEngines {
   readonly #writers: ReadonlyMap<Incarnation, ModelWriter>;
   readonly #installations = new Map<NodeId, Installation>();
   #olderChance: number | undefined;
-  /** As with Stockade 1.0, a leader with the older engine sends no digest. */
-  #isOlderLegacy: boolean | undefined;
+  #hasTwoSqlites: boolean | undefined;
+  #switches = 0;
 
   constructor(worldOf: () => World, writers: ReadonlyMap<Incarnation, ModelWriter>) {
     this.#worldOf = worldOf;
@@ -42,15 +46,16 @@ export class MixedEngines {
     const { random, hasSlowFaults } = this.#worldOf();
     // The check of availability needs a quorum that can apply every entry.
     this.#olderChance ??= hasSlowFaults ? 0 : random.pick([0, 0.6]);
-    this.#isOlderLegacy ??= this.#olderChance > 0 && random.chance(0.5);
+    this.#hasTwoSqlites ??= this.#olderChance > 0 && random.chance(0.5);
     const engine = random.chance(this.#olderChance) ? 'older' : 'newer';
     const installation = this.#installations.get(id) ?? {
       engine,
       appliedIndex: 0,
-      values: new StoredValues(),
+      hasSecondSqlite: false,
       seesOtherEngine: () => this.#seesOtherEngine(id),
     };
     if (engine === 'newer') installation.engine = engine;
+    if (this.#hasTwoSqlites) installation.hasSecondSqlite = random.chance(0.75);
     this.#installations.set(id, installation);
     return installation;
   }
@@ -73,20 +78,19 @@ export class MixedEngines {
           if (!isWanted || index > node.database.appliedIndex) return;
           world.counts.snapshotsPastBlocks += 1;
           writer.installSnapshot(index);
-          const source = this.#installations.get(leader)?.values;
-          if (source !== undefined) this.#installations.get(id)?.values.copyFrom(source, index);
         });
       },
     });
     const tick = (): void => {
       writer.later(tickMs, tick);
       blockedApply.tick(writer.blocked);
+      this.#maybeUpgrade(id, writer);
       if (raft.softState.role !== 'leader') return;
       // As the ranking does, which has runs of its own.
       const index = writer.blocked?.index ?? Number.POSITIVE_INFINITY;
       const successors = raft.membership.voters.filter((name) => appliedIndexOf(name) >= index);
       if (successors.length > 0) raft.transferLeadership(world.random.pick(successors));
-      this.#checkContent(id, raft.membership.voters);
+      this.#maybeSwitchSqlite(id, membersOf(raft.membership), writer);
       this.#maybeRestoreEngine(id, raft.membership.voters);
     };
     writer.later(tickMs, tick);
@@ -103,22 +107,48 @@ export class MixedEngines {
 
   #seesOtherEngine(id: NodeId): boolean {
     const own = this.#installations.get(id)?.engine;
-    if (own === 'older' && this.#isOlderLegacy) return false;
     return this.#reachableFrom(id).some(([, { engine }]) => engine !== own);
   }
 
-  #checkContent(leader: NodeId, voters: readonly NodeId[]): void {
-    const reachable = this.#reachableFrom(leader);
-    const index = Math.min(...reachable.map(([, { appliedIndex }]) => appliedIndex));
-    const replicas = new Map(reachable.map(([name, { values }]) => [name, values]));
-    if (replicas.has(leader)) checkContent(this.#worldOf(), leader, voters, replicas, index);
+  /** Proposes again until the entry is applied, so that logs get several switches. */
+  #maybeSwitchSqlite(leader: NodeId, members: readonly NodeId[], writer: ModelWriter): void {
+    if (writer.isSwitched || this.#installations.get(leader)?.hasSecondSqlite !== true) return;
+    const world = this.#worldOf();
+    const reachable = new Map<string, Installation>(this.#reachableFrom(leader));
+    const awaited = awaitedMembers({
+      newest: 'second',
+      otherMembers: () => members.filter((name) => name !== leader),
+      versionsOf: (name) => (reachable.get(name)?.hasSecondSqlite === true ? ['second'] : []),
+    });
+    if (awaited.length > 0 || world.random.chance(0.7)) return;
+    const id = `switch ${++this.#switches}`;
+    const command = encode({ id, user: '', idempotencyKey: id, statements: ['switch-sqlite'] });
+    const request = { ...ownWriteOf(command), limit: { ms: 15, name: 'the simulated limit' } };
+    writer.sequencer.submit({ ...request, kind: 'write', requestId: id }, () => undefined);
+    // A member may go back to the previous release before it gets the entry.
+    const member = world.random.pick(members);
+    const [installation, memberWriter] = [reachable.get(member), this.#writerOf(member)];
+    if (member === leader || installation === undefined || memberWriter?.isSwitched !== false)
+      return;
+    installation.hasSecondSqlite = false;
+    memberWriter.later(0, () => memberWriter.crash());
+  }
+
+  /** The operator follows the advice of the alarm. */
+  #maybeUpgrade(id: NodeId, writer: ModelWriter): void {
+    const installation = this.#installations.get(id);
+    if (writer.blocked === undefined || writer.blocked.engine !== undefined || !installation)
+      return;
+    if (this.#worldOf().random.chance(0.8)) return;
+    installation.hasSecondSqlite = true;
+    writer.crash();
   }
 
   /** The way out that docs/guides/recovery.md describes. */
   #maybeRestoreEngine(leader: NodeId, voters: readonly NodeId[]): void {
     const writer = this.#writerOf(leader);
     const installation = this.#installations.get(leader);
-    if (writer?.blocked === undefined || installation === undefined) return;
+    if (writer?.blocked?.engine === undefined || installation === undefined) return;
     const { index, engine } = writer.blocked;
     if (voters.some((id) => (this.#writerOf(id)?.appliedIndex ?? 0) >= index)) return;
     this.#worldOf().counts.enginesRestored += 1;

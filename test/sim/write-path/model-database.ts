@@ -15,6 +15,8 @@ export type Statement =
   /** Never ends if the counter is odd, so it must run on exactly the state that its leader saw. */
   | 'hang-if-odd'
   | 'hang'
+  /** The leader's own command: later entries need the second SQLite. */
+  | 'switch-sqlite'
   | 'exhaust-memory';
 
 export interface Command {
@@ -27,6 +29,7 @@ export interface Command {
 
 export interface State {
   readonly counter: number;
+  readonly isSwitched: boolean;
   /** The last command that was executed; with log matching, it identifies the history. */
   readonly lastId: string;
   readonly results: Readonly<Record<string, { readonly key: string; readonly result: string }>>;
@@ -45,9 +48,16 @@ export interface Executed {
   readonly result: string;
 }
 
-export const emptyState: State = { counter: 0, lastId: '', results: {} };
+export const emptyState: State = { counter: 0, isSwitched: false, lastId: '', results: {} };
 
-export const describeState = ({ counter, lastId }: State): string => `${counter} after ${lastId}`;
+export const describeState = ({ counter, isSwitched, lastId }: State): string =>
+  `${counter} after ${lastId}${isSwitched ? ', switched' : ''}`;
+
+export const switchesSqlite = ({ statements }: Command): boolean =>
+  statements[0] === 'switch-sqlite';
+
+/** Every tenth command stores a value that depends on the engine. */
+export const storesEngineValue = ({ id }: Command): boolean => id.endsWith('7');
 
 export const encode = (value: Command | Executed): Uint8Array => Buffer.from(JSON.stringify(value));
 
@@ -65,6 +75,8 @@ export const execute = (
 ): { readonly state: State; readonly result: string } | undefined => {
   const previous = state.results[user];
   if (previous?.key === key) return { state: { ...state, lastId: id }, result: previous.result };
+  if (statements[0] === 'switch-sqlite')
+    return { state: { ...state, isSwitched: true, lastId: id }, result: '' };
   let { counter } = state;
   let result = '';
   for (const kind of statements) {
@@ -78,5 +90,5 @@ export const execute = (
     result += kind === 'increment-unseen' ? ';' : `${counter};`;
   }
   const results = { ...state.results, [user]: { key, result } };
-  return { state: { counter, lastId: id, results }, result };
+  return { state: { ...state, counter, lastId: id, results }, result };
 };

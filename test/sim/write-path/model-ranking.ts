@@ -31,8 +31,7 @@ export const watchRank = (world: World, incarnation: Incarnation, model: ModelWr
     apiFailing: world.slow.isApiFailing(id),
     dataUnusable: has('unusable data'),
     notServing: has('a stop ahead'),
-    unverified: has('unverified data'),
-    avoidsLeadership: false,
+    avoidsLeadership: has('a wish not to lead'),
     applying: apply.ticks > 0,
     notReady: false,
   });

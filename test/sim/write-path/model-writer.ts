@@ -32,8 +32,9 @@ import {
   execute,
   executedIn,
   type State,
+  storesEngineValue,
+  switchesSqlite,
 } from './model-database.ts';
-import { type StoredValues, storesEngineValue } from './stored-values.ts';
 
 const residentBytesMax = 1000;
 const blockMsMax = 30;
@@ -62,7 +63,8 @@ export interface Installation {
   engine: Engine;
   /** The last entry in the database, unless a power cut or a disk fault has lost it. */
   appliedIndex: number;
-  readonly values: StoredValues;
+  /** Whether its release ships the second SQLite. */
+  hasSecondSqlite: boolean;
   /** Whether the node knows of another that has the other engine. */
   readonly seesOtherEngine: () => boolean;
 }
@@ -74,8 +76,8 @@ export class ModelWriter implements SequencedWriter {
   appliedIndex = 0;
   /** Ids of the commands that did not end. Only these may be blamed for exceeding a limit. */
   readonly hung = new Set<string>();
-  /** The next entry, if another engine executed it with another result. */
-  blocked: (BlockedEntry & { readonly engine: Engine }) | undefined;
+  /** The next entry, if another engine got another result, or this release lacks its SQLite. */
+  blocked: (BlockedEntry & { readonly engine?: Engine }) | undefined;
   onApplied: ((entry: Entry) => void) | undefined;
   readonly #installation: Installation;
   readonly #world: World;
@@ -113,9 +115,12 @@ export class ModelWriter implements SequencedWriter {
       blockMsMax,
     });
     this.#restore(Math.min(installation.appliedIndex, this.#log.length));
-    installation.values.truncateAfter(this.appliedIndex);
     this.#clusterClock = new ClusterClock(() => world.queue.now, this.#lastTimes.clusterTimeMs);
     this.#restart();
+  }
+
+  get isSwitched(): boolean {
+    return this.#state.isSwitched;
   }
 
   /** Passes on what Raft did in the last turn. */
@@ -360,6 +365,7 @@ export class ModelWriter implements SequencedWriter {
   }
 
   #executeOrHang(state: State, command: Command): ReturnType<typeof execute> {
+    this.#requireSqlite(state);
     const executed = execute(state, command, this.#installation.engine);
     if (executed === undefined && this.#process !== undefined) {
       this.#process.hanging = { sinceMs: this.#world.queue.now, command };
@@ -385,7 +391,10 @@ export class ModelWriter implements SequencedWriter {
   /** Builds the database as the engines that executed its entries did. */
   #restore(index: number): void {
     for (const entry of this.#log.slice(this.appliedIndex, index)) {
-      this.#replay([entry], executedIn(entry)?.engine);
+      const leader = executedIn(entry);
+      // A real node refuses such a database, until the operator has upgraded it.
+      if (leader && switchesSqlite(leader.command)) this.#installation.hasSecondSqlite = true;
+      this.#replay([entry], leader?.engine);
     }
   }
 
@@ -396,6 +405,12 @@ export class ModelWriter implements SequencedWriter {
       if (index !== this.appliedIndex + 1) this.#fail(`skips to entry ${index}`);
       const leader = executedIn(entry);
       if (leader !== undefined) {
+        if (switchesSqlite(leader.command) && !this.#installation.hasSecondSqlite) {
+          this.blocked = { index, reason: 'needs another SQLite' };
+          this.#world.counts.switchesBlocked += 1;
+          return;
+        }
+        this.#requireSqlite(this.#state);
         const local = execute(this.#state, leader.command, engine);
         if (local === undefined) this.#fail(`never finishes entry ${index}`);
         const storesOther = engine !== leader.engine && storesEngineValue(leader.command);
@@ -408,11 +423,8 @@ export class ModelWriter implements SequencedWriter {
         if (describeState(this.#state) !== leader.before || local.result !== leader.result) {
           this.#fail(`applies entry ${index} to a state that its leader did not see`);
         }
+        if (local.state.isSwitched && !this.isSwitched) this.#world.counts.sqlitesSwitched += 1;
         this.#state = local.state;
-        const { values } = this.#installation;
-        if (storesOther) values.wrong = [...values.wrong, index];
-        if (engine !== leader.engine && !leader.digestsRows)
-          values.unverified = [...values.unverified, index];
         const elapsedMs = leader.clusterTimeMs - this.#lastTimes.clusterTimeMs;
         if (elapsedMs < 0 || elapsedMs > leader.trueTimeMs - this.#lastTimes.trueTimeMs) {
           this.#fail(`sees cluster time jump by ${elapsedMs} ms at entry ${index}`);
@@ -423,6 +435,10 @@ export class ModelWriter implements SequencedWriter {
       this.appliedIndex = index;
       this.#installation.appliedIndex = index;
     }
+  }
+
+  #requireSqlite({ isSwitched }: State): void {
+    if (isSwitched && !this.#installation.hasSecondSqlite) this.#fail('runs the wrong SQLite');
   }
 
   #begin(process: WriterProcess): Transaction {

@@ -230,12 +230,6 @@ spec:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
             action: "Run `stockade status` in that pod to see the message. The node repairs itself with a snapshot. Find out why its data differed. See docs/guides/recovery.md#replicas-differ"
         - alert: StockadePodAlarm
-          expr: stockade_alarm{alarm="values_unverified", {{ $cluster }}} == 1
-          labels: { severity: ticket, alarm: values_unverified }
-          annotations:
-            summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
-            action: "Run `stockade status` in that pod to see the message. Start a node whose data is verified, or follow the guide. See docs/guides/recovery.md#no-node-is-verified"
-        - alert: StockadePodAlarm
           expr: stockade_alarm{alarm="removed", {{ $cluster }}} == 1
           labels: { severity: ticket, alarm: removed }
           annotations:
@@ -368,7 +362,7 @@ spec:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}
             action: "Run `stockade status` in that pod to see the message. Apply the edited auth file, or delete it to discard the edit. See docs/guides/users.md#replicated-users"
         - alert: StockadePodAlarm
-          expr: stockade_alarm{alarm!~"apply_stalled|apply_blocked|log_stalled|writes_stalled|link_stalled|disk_full|files_missing|quota_exceeded|readers_failed|api_failed|outcomes_differ|content_differs|history_lost|impossible_term|archive_failed|archive_unknown|archive_forked|rebuild_failed|audit_failed|users_differ|disk_slow|memory_low|snapshot_failed|quarantined|values_unverified|removed|peer_outdated|clock_differs|certificate_expiring|certificate_refused|renewal_failed|renewer_missing|handshakes_unbounded|token_expiring|issuer_unreachable|backup_failed|store_failed|backup_damaged|drill_failed|store_not_shared|cdc_failed|audit_changed|logging_failed|file_stalled|settings_differ|auth_file_ignored", {{ $cluster }}} == 1
+          expr: stockade_alarm{alarm!~"apply_stalled|apply_blocked|log_stalled|writes_stalled|link_stalled|disk_full|files_missing|quota_exceeded|readers_failed|api_failed|outcomes_differ|content_differs|history_lost|impossible_term|archive_failed|archive_unknown|archive_forked|rebuild_failed|audit_failed|users_differ|disk_slow|memory_low|snapshot_failed|quarantined|removed|peer_outdated|clock_differs|certificate_expiring|certificate_refused|renewal_failed|renewer_missing|handshakes_unbounded|token_expiring|issuer_unreachable|backup_failed|store_failed|backup_damaged|drill_failed|store_not_shared|cdc_failed|audit_changed|logging_failed|file_stalled|settings_differ|auth_file_ignored", {{ $cluster }}} == 1
           labels: { severity: page }
           annotations:
             summary: {{ quote "{{ $labels.pod }} has the alarm {{ $labels.alarm }}" }}

@@ -15,7 +15,8 @@ import { findDamagedTables } from '#db/reader/damaged-tables.ts';
 import { type ReadChunk, ReaderConnections } from '#db/reader/reader-connections.ts';
 import type { ContentHash, ReaderRows } from '#db/reader/reply-schemas.ts';
 import type { ReadRequest, SchemaEvents } from '#db/reader/sqlite-reader.ts';
-import { sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { sqlErrorFrom, useSqlite } from '#db/sqlite/connection.ts';
+import { useStoredSqlite } from '#db/storage/stored-sqlite.ts';
 import type { DoubleQuotedStrings } from '#protocol/authorization.ts';
 import type { ChangesRange } from '#protocol/changes.ts';
 import type { Sql } from '#protocol/command.ts';
@@ -35,6 +36,8 @@ export interface ReaderStart {
   readonly doubleQuotedStrings?: DoubleQuotedStrings;
   /** Load the schema for the authorizer at once, instead of when a job needs it. */
   readonly loadsSchema?: boolean;
+  /** The version of SQLite to run, instead of the one that the database names. */
+  readonly sqlite?: string | undefined;
 }
 
 /** A read: statements as an encoded Command. */
@@ -105,6 +108,8 @@ const service = {
   /** The first call. */
   open: (start: ReaderStart): void => {
     ({ doubleQuotedStrings = false, directory } = start);
+    if (start.sqlite === undefined) useStoredSqlite(directory, systemEffects.files);
+    else useSqlite(start.sqlite);
     connections = new ReaderConnections({
       dataDirectory: directory,
       schemaEvents,

@@ -127,7 +127,7 @@ export const startReaderProcess = (
     },
   });
   const calls = channel.remote<ReaderService>();
-  calls.open({ directory, doubleQuotedStrings, loadsSchema }).then(
+  calls.open({ directory, doubleQuotedStrings, loadsSchema, sqlite: options.sqlite }).then(
     () => {
       stopWatching();
       measureSlowness();

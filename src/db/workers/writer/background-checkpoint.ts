@@ -9,12 +9,15 @@ import {
 } from 'node:worker_threads';
 import { openFileOf } from '#base/io/file-system.ts';
 import { OnDemandThread, startThread } from '#base/io/start-thread.ts';
+import { currentSqlite } from '#db/extensions/binding.ts';
 import type { SqlError } from '#db/sqlite/connection.ts';
 import type { DatabasePaths } from '#db/storage/database-files.ts';
 import type { BackgroundCheckpointer } from '#db/storage/write-ahead-log.ts';
 
 export interface CheckpointThreadStart {
   readonly paths: DatabasePaths;
+  /** The writer's version of SQLite. */
+  readonly sqlite: string;
   /** Receives the error of each failed round. */
   readonly failurePort: MessagePort;
   /** A counter in shared memory. */
@@ -47,7 +50,13 @@ export const createBackgroundCheckpointer = (paths: DatabasePaths): BackgroundCh
   const start = (): Worker => {
     const { port1, port2: failurePort } = new MessageChannel();
     failures = port1;
-    const workerData: CheckpointThreadStart = { paths, failurePort, roundsDone, descriptor };
+    const workerData: CheckpointThreadStart = {
+      paths,
+      sqlite: currentSqlite(),
+      failurePort,
+      roundsDone,
+      descriptor,
+    };
     const program = new URL('./checkpoint-thread.ts', import.meta.url);
     const worker = startThread(program, {
       name: 'checkpoint',

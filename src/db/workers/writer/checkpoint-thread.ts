@@ -9,11 +9,12 @@ import {
   systemErrorText,
   systemFiles,
 } from '#base/io/file-system.ts';
-import { type SqlError, sqlErrorFrom } from '#db/sqlite/connection.ts';
+import { type SqlError, sqlErrorFrom, useSqlite } from '#db/sqlite/connection.ts';
 import { runCheckpointRound } from '#db/storage/checkpoint.ts';
 import type { CheckpointThreadStart } from './background-checkpoint.ts';
 
-const { paths, failurePort, roundsDone, descriptor } = workerData as CheckpointThreadStart;
+const { paths, sqlite, failurePort, roundsDone, descriptor } = workerData as CheckpointThreadStart;
+useSqlite(sqlite);
 
 const runRound = (): SqlError | undefined => {
   try {

@@ -126,13 +126,11 @@ const service = {
     return result.kind === 'executed' ? withoutProposal(result) : result;
   },
 
-  noteVerified: (index: number) => database().noteVerified(index),
   eraseConfiguration: () => database().eraseConfiguration(),
   noteHighWater: (index: number) => database().noteHighWater(index),
   durableIndex: () => database().durableIndex(),
   usedBytes: () => database().usedBytes(),
   reusableBytes: () => database().reusableBytes(),
-  engine: () => database().engine(),
   findRemnants: (clusterTimeMs: number) => database().findRemnants(clusterTimeMs),
   eraseChanges: (index: number) => database().eraseChanges(index),
   reap: () => database().reap(),

@@ -76,8 +76,8 @@ export class WriterSupervisor {
   #attempt = 1;
   #timer: NodeJS.Timeout | undefined;
   #stopped = false;
-  /** The generation that the last writer opened. */
-  #generation = '';
+  /** The generation that the last writer opened, and its version of SQLite. */
+  #opened = '';
   #samples: readonly Sample[] = [];
   /** The disk error that ended the last writer, if any. */
   #diskError: CodedError | undefined;
@@ -194,13 +194,6 @@ export class WriterSupervisor {
     });
   }
 
-  /** The fingerprint of the SQL engine. @throws CodedError `not_ready` without a writer */
-  async engine(): Promise<string> {
-    const engine = await this.#writer?.calls.engine().catch(() => undefined);
-    if (engine !== undefined) return engine;
-    throw new CodedError('not_ready', 'the writer exited while this node was starting');
-  }
-
   /** Deletes unused files. @throws CodedError `not_ready` without a writer */
   async reap(): Promise<ReapResult> {
     keepDiverged(this.#options.directory, systemFiles);
@@ -247,7 +240,7 @@ export class WriterSupervisor {
     return writer.started;
   }
 
-  /** The writer has switched to a loaded database. */
+  /** The writer has switched to a loaded database, or to another SQLite. */
   loaded(): void {
     this.installCount += 1;
     void this.removeLeftovers(false);
@@ -326,7 +319,7 @@ export class WriterSupervisor {
       );
     }
     this.#writer = writer;
-    this.#generation = writer.started.generation;
+    this.#opened = `${writer.started.generation} ${writer.started.sqlite}`;
     return writer;
   }
 
@@ -360,14 +353,14 @@ export class WriterSupervisor {
   /** Returns undefined if the writer failed to start. */
   async #restart(): Promise<WriterProcess | undefined> {
     try {
-      const previousGeneration = this.#generation;
+      const previous = this.#opened;
       const writer = await this.#spawn(undefined, this.#takeSpare());
       if (this.#stopped || this.#retired) {
         this.#writer = undefined;
         await writer.kill();
       } else {
-        // The previous writer may have died after a load or VACUUM, before reporting it.
-        if (this.#generation !== previousGeneration) this.loaded();
+        // The previous writer may have died after a load, VACUUM or switch, before reporting it.
+        if (this.#opened !== previous) this.loaded();
         this.#events?.onReady(writer);
       }
       return writer;

@@ -136,13 +136,19 @@ test('kills of the writer, a follower and the leader lose and double no row', as
   t.after(() => command.stop('SIGKILL'));
   const pidOf = (node: number): number => cluster.file.nodes[node]?.pid ?? assert.fail();
   await command.waitForOutput(/applied: [1-9]/);
+  let killedWriter: number | undefined;
   for (const victim of ['writer', 'follower', 'leader']) {
     command.kill('SIGSTOP');
     for (const node of [0, 1, 2]) await cluster.queryReplica(node, 'SELECT 1');
     const { at: leader } = await cluster.waitForLeader();
     const follower = (leader + 1) % 3;
-    const childNamed = (title: string): number => childOf(pidOf(leader), title) ?? assert.fail();
-    const [writer, apiServer] = [childNamed('stockade-writer'), childNamed('stockade-api-server')];
+    const apiServer = childOf(pidOf(leader), 'stockade-api-server') ?? assert.fail();
+    // A killed process is listed until it has exited, and stopping that one would hold up nothing.
+    const writer = await eventually('the leader has a writer', async () => {
+      const pid = childOf(pidOf(leader), 'stockade-writer');
+      return pid !== killedWriter && pid;
+    });
+    if (victim === 'writer') killedWriter = writer;
     // The stopped writer keeps a step in flight.
     sendSignal(writer, 'SIGSTOP');
     command.kill('SIGCONT');

@@ -10,8 +10,10 @@ import type { SchemaDb } from './schema-database.ts';
 
 const isAffected = (): boolean => currentSqlite() === '3.54.1';
 
+type Schema = Pick<SchemaDb, 'objects'>;
+
 /** How often each trigger says `excluded.`, by its name. */
-const excludedCounts = (schemaDb: SchemaDb): ReadonlyMap<string, number> =>
+const excludedCounts = (schemaDb: Schema): ReadonlyMap<string, number> =>
   new Map(
     schemaDb
       .objects()
@@ -30,7 +32,7 @@ const excludedCounts = (schemaDb: SchemaDb): ReadonlyMap<string, number> =>
  * upsert into it. Call this before a schema change, and its result after it.
  */
 export const watchRename = (
-  schemaDb: SchemaDb,
+  schemaDb: Schema,
   { verb, text, tokens }: ParsedStatement,
 ): (() => Refusal | undefined) | undefined => {
   if (

@@ -16,6 +16,7 @@ import { scriptError } from '#protocol/load-errors.ts';
 import { type InterpretedStatement, interpretScript } from './interpret-script.ts';
 import type { ScriptStatement } from './read-script.ts';
 import type { VirtualRow } from './scan-script.ts';
+import { WrongResultGuard } from './wrong-result-guard.ts';
 
 export interface ScriptOptions {
   /** See `ScriptPlan`. */
@@ -109,6 +110,7 @@ class ScriptRunner {
   readonly #pending = new Set<VirtualRow>();
   #schemaOnly: { readonly version: number; readonly database: SchemaDb } | undefined;
   readonly #doubleQuotedStrings: DoubleQuotedStrings;
+  readonly #wrongResults: WrongResultGuard;
   #guardsReplace: boolean;
   /** A table or trigger may resolve conflicts by REPLACE. */
   #mayAlwaysReplace: boolean;
@@ -119,6 +121,7 @@ class ScriptRunner {
     { guardsReplace = false, doubleQuotedStrings = 'in-dumps' }: ScriptOptions,
   ) {
     this.#engine = engine;
+    this.#wrongResults = new WrongResultGuard(engine, () => this.#schemaOnlyDatabase());
     this.#guardsReplace = guardsReplace;
     this.#doubleQuotedStrings = doubleQuotedStrings;
     this.#mayAlwaysReplace = objectsOf(engine).some(({ sql }) => mentionsReplace(sql));
@@ -215,9 +218,13 @@ class ScriptRunner {
    */
   #executeOne(text: string): void {
     if (this.#guardsReplace) this.#guardReplace(text);
-    if (text.includes(';') && /\b(?:attach|vacuum|pragma)\b/i.test(text)) {
-      this.#engine.prepare(text).run(noBindings);
-    } else this.#engine.execute(text);
+    const refusal = this.#wrongResults.around(text, () => {
+      if (text.includes(';') && /\b(?:attach|vacuum|pragma)\b/i.test(text)) {
+        this.#engine.prepare(text).run(noBindings);
+      } else this.#engine.execute(text);
+    });
+    if (refusal === undefined) return;
+    throw scriptError(this.#line, `${refusal.reason}; ${refusal.hint}`, 'statement_refused');
   }
 
   #createVirtual(row: VirtualRow): void {

@@ -4,6 +4,7 @@ import { createRequire } from 'node:module';
 import { test } from 'node:test';
 import { nextBinding } from '#test/support/next-sqlite.ts';
 import { Replicas } from '../fuzz/replicas.ts';
+import { buildFromScript } from '../load/support.ts';
 import { queryJson } from '../support.ts';
 import { findWrongResults, wrongResults } from './wrong-results.ts';
 
@@ -59,6 +60,22 @@ test('a copy that would swap columns is refused, also in a trigger, and the advi
     assert.match(db.send(texts), /^refused: .*wrong columns/);
   succeeds(db, copy.replace('*', 'first, last, email'));
   assert.match(queryJson(db.reader, [query]), /"Ann","Lee"/);
+});
+
+test('a loaded script that runs on a copy is refused for both, and the advice works', (t) => {
+  const load = (...texts: readonly string[]) => buildFromScript(t, `${texts.join(';\n')};`);
+  const refusal = (message: RegExp) => ({ code: 'statement_refused', message });
+  const upsert = wrongResults['renaming the table that a trigger upserts into'];
+  const rename = `/* a comment */ ${upsert.statements[0]}`;
+  assert.throws(() => load(upsert.setup, rename), refusal(/add_up.*excluded/));
+  load(upsert.setup, 'ALTER TABLE sale RENAME TO sold', 'DROP TRIGGER add_up', rename);
+  const { setup, statements } =
+    wrongResults['copying between WITHOUT ROWID tables with different keys'];
+  const [copy = ''] = statements;
+  const trigger = `CREATE TABLE go(a); CREATE TRIGGER copy AFTER INSERT ON go BEGIN ${copy}; END`;
+  for (const texts of [[copy], [trigger, 'INSERT INTO go VALUES (1)']])
+    assert.throws(() => load(setup, ...texts), refusal(/wrong columns/));
+  load(setup, trigger, copy.replace('*', 'first, last, email'));
 });
 
 test('a copy between WITHOUT ROWID tables is allowed if it keeps the columns', (t) => {

@@ -109,7 +109,7 @@ const openTarget = async (t: TestContext, trusted: readonly Peer[] = []) => {
     tombstones: [removed.record],
   });
   const members = new Members(self.name, new ClusterRecords(logIndex(1), record), () => 0);
-  const engines = new EngineFingerprints('own');
+  const engines = new EngineFingerprints('extensions=own');
   const clock = { ms: 0 };
   const delivered: string[] = [];
   const alarms = new Map<string, string>();
@@ -317,7 +317,7 @@ for (const [role, peer] of Object.entries(peers)) {
       boot: 'f'.repeat(32),
       connection: 'heartbeat',
       keyHistory: Buffer.from('forged'),
-      engine: 'forged',
+      engine: 'extensions=forged',
       address: 'forged:1',
     };
     const fatal = ['version', 'cluster', 'name', ...(peer === outsider ? [] : ['storeId'])];

@@ -18,7 +18,7 @@ export const renderBits = {
   qualifyColumns: 32,
   /**
    * Declared types do not turn values into booleans or times. With `hrana`, values are plain JSON
-   * where that is exact. A node of 2.0 ignores that, so whoever asks for it reads both forms.
+   * where that is exact. A node of 2.0 ignores that, so a client that asks reads both forms.
    */
   rawValues: 64,
   /** Results of libSQL's protocol instead of rqlite's; see db/sqlite/hrana-results.ts. */

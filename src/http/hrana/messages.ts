@@ -171,13 +171,6 @@ export const pipelineBody = Type.Object({
   baton,
   requests: deferredList(request, statementsMax),
 });
-/** That of the routes which no stock client uses. */
-export const ownPipelineBody = Type.Object({
-  ...pipelineBody.properties,
-  plain_values: Type.Optional(
-    Type.Boolean({ description: 'Lets the values of rows be plain JSON, where that is exact.' }),
-  ),
-});
 export const cursorBody = Type.Object({ baton, batch });
 export const executeBody = Type.Object({ stmt: statement });
 export const batchBody = Type.Object({ batch });

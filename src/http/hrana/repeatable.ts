@@ -19,7 +19,7 @@ import type { Defaults } from './data-client.ts';
 import { hasEnded } from './failures.ts';
 import {
   Failure,
-  ownPipelineBody,
+  pipelineBody,
   requestFailure,
   requestsFrom,
   type StreamRequest,
@@ -43,7 +43,10 @@ export const markSchema = Type.String({
 });
 
 export const repeatableBody = Type.Object({
-  ...ownPipelineBody.properties,
+  ...pipelineBody.properties,
+  plain_values: Type.Optional(
+    Type.Boolean({ description: 'Lets the values of rows be plain JSON, where that is exact.' }),
+  ),
   guard_replace: Type.Optional(
     Type.Boolean({ description: 'Refuses a REPLACE that could run the action of a foreign key.' }),
   ),

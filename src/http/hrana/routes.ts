@@ -23,7 +23,6 @@ import {
   cursorBody,
   executeBody,
   type Failure,
-  ownPipelineBody,
   pipelineBody,
   requestFailure,
   requestFrom,
@@ -71,7 +70,7 @@ const shellSchema = {
   summary:
     "Runs Hrana's requests on a stream that has the cluster's defaults, for the shell of 2.0.",
   querystring: querySchema('level', 'timeout'),
-  body: ownPipelineBody,
+  body: pipelineBody,
   response: {
     200: closedObject(
       { ...pipelineResults.properties, transaction: transactionStatus },
@@ -131,9 +130,9 @@ export const hranaRoutes: FastifyPluginAsyncTypebox = async (app) => {
   // Like `/v3/pipeline`, but with the cluster's defaults instead of libSQL's.
   const shellRoute = { config: { ...config, runsSql: true }, schema: shellSchema };
   app.post('/db/pipeline', shellRoute, async ({ body }, reply) => {
-    const { baton = null, plain_values: readsPlainValues = false } = body;
+    const { baton = null } = body;
     const requests = await converted(reply, requestsFrom(body.requests));
-    const opening = { baton, mayBeExpired: false, defaults: 'cluster', readsPlainValues } as const;
+    const opening = { baton, mayBeExpired: false, defaults: 'cluster' } as const;
     return serve(new HttpExchange(reply), opening, (interpreter, stream) =>
       interpreter.runPipeline(requests, async () => {
         const status = JSON.stringify(stream.transactionStatus);

@@ -2,7 +2,7 @@
 import { CodedError } from './errors.ts';
 
 /** Semantic version. `npm run generate` copies it from package.json. */
-export const version = '2.0.0';
+export const version = '2.1.0';
 
 /**
  * Versions of the data directory as a whole. A cluster uses the oldest until all members support

@@ -26,7 +26,7 @@ const probeBytesMax = 65_536;
 const tlsFailure = /^(?:EPROTO|ERR_SSL_|ERR_TLS_|\w*CERT)| certificate(?![\w.-])/;
 
 /** `npm run generate` copies the version from package.json. Some firewalls require this header. */
-export const userAgent = 'stockadedb-client/2.0.0';
+export const userAgent = 'stockadedb-client/2.1.0';
 
 /** A POST if it has a body, and otherwise a GET. */
 export interface HttpRequest {

@@ -208,9 +208,13 @@ export const noTurn: CallError = {
   message: 'it waited for other calls or a leader',
 };
 
+/** No read can prove that a write will not happen: it may still be in a queue, or in a proxy. */
+export const describeUnknownOutcome = (reason: string): string =>
+  `The write may have been committed, or may still be; send it again only if a unique key or a condition prevents a second effect (${reason})`;
+
 export const outcomeUnknown = ({ message }: CallError): CallError => ({
   code: 'OUTCOME_UNKNOWN',
-  message: `The write may have been committed, or may still be; send it again only if a unique key or a condition prevents a second effect (${message})`,
+  message: describeUnknownOutcome(message),
 });
 
 export const transactionClosed = ({ message }: CallError): CallError => ({

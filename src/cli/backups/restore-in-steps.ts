@@ -179,7 +179,7 @@ const applyStep = async (
     path: '/db/load?plan=step',
     body: `${step.statements.map(({ text }) => text).join(';\n')}\n;`,
     type: 'text/plain',
-    idempotencyKey: `restore-${run.id}-${step.start}`,
+    headers: { 'idempotency-key': `restore-${run.id}-${step.start}` },
   };
   let mayBeApplied = wasSent;
   let untilMs: number | undefined;

@@ -27,7 +27,6 @@ export interface ApiRequest {
   readonly path: string;
   readonly body?: string | Readable;
   readonly type?: string;
-  readonly idempotencyKey?: string;
   readonly headers?: Readonly<Record<string, string>>;
   /** The idle timeout; 0 disables it. */
   readonly timeoutMs?: number;
@@ -71,7 +70,7 @@ export class ApiClient {
    * @throws CodedError `unreachable`, `certificate_invalid`
    */
   async open(request: ApiRequest): Promise<ApiResponse> {
-    const { method, path, body, type, idempotencyKey, timeoutMs = idleTimeoutMs, signal } = request;
+    const { method, path, body, type, timeoutMs = idleTimeoutMs, signal } = request;
     const { url, authorization } = this.connection;
     const response = await sendHttpRequest(new URL(path, url), {
       method: method ?? (body === undefined ? 'GET' : 'POST'),
@@ -83,7 +82,6 @@ export class ApiClient {
       headers: {
         ...request.headers,
         ...(authorization === undefined ? {} : { authorization }),
-        ...(idempotencyKey === undefined ? {} : { 'idempotency-key': idempotencyKey }),
         ...(body === undefined ? {} : { 'content-type': type ?? 'application/json' }),
       },
     }).catch((error: Error) => {

@@ -8,6 +8,7 @@
 // See "Repeating requests" in docs/reference/libsql.md.
 
 import { CodedError, type ErrorCode } from '#base/errors.ts';
+import { describeUnknownOutcome } from '#base/repeat-rule.ts';
 import { statusOf } from '#http/error-response.ts';
 import { refused, type WriteRefusal } from '#protocol/write-request.ts';
 import type { DataRequest } from '#service/data-request.ts';
@@ -32,10 +33,6 @@ export interface AttemptOptions {
   /** The pipeline has the request `close`. */
   readonly closes: boolean;
 }
-
-/** No read can prove that a write will not happen: it may still be in a queue, or in a proxy. */
-export const describeUnknownOutcome = (reason: string): string =>
-  `The write may have been committed, or may still be; send it again only if a unique key or a condition prevents a second effect (${reason})`;
 
 /** No further attempt can tell whether an earlier one was applied. */
 export class OutcomeUnknown extends Error {

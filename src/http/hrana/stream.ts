@@ -12,6 +12,7 @@ import { CodedError } from '#base/errors.ts';
 import { unreachable } from '#base/invariant.ts';
 import { type Awaitable, andThen, inOrder } from '#base/io/awaitable.ts';
 import { firstStepBytesMax } from '#base/limits.ts';
+import { describeUnknownOutcome } from '#base/repeat-rule.ts';
 import { findUnsetCounter, mayCallCounters, type UnsetCounter } from '#db/sql/counter-calls.ts';
 import type { Concurrency, Sql } from '#protocol/command.ts';
 import type { BatonClaim } from '#protocol/forward.ts';
@@ -24,7 +25,6 @@ import {
   estimatedBytesOf,
   firstKeyword,
 } from '#service/sql-text.ts';
-import { describeUnknownOutcome } from './attempt.ts';
 import { type Baton, type IdleState, initialPragmas } from './batons.ts';
 import { ConnectionState, defaultPragmasOf } from './connection-state.ts';
 import {

@@ -180,7 +180,7 @@ const soak = async (cluster: Cluster): Promise<void> => {
   cleanUp.defer(() => load.stop());
   const transfers = await startTransfers(cluster);
   cleanUp.defer(transfers.stop);
-  await transfers.waitForCommit();
+  await transfers.waitForCommits();
   await cluster.request(0, '/db/execute', {
     ...within(),
     body: JSON.stringify([createEntriesSql]),
@@ -221,17 +221,16 @@ const soak = async (cluster: Cluster): Promise<void> => {
     await injectFault(fault, context, probe, () =>
       Promise.all([
         load.waitForWrites(writesBetween),
-        transfers.waitForCommit(),
+        transfers.waitForCommits(),
         waitUntil('the client with failover is served', traffic.progress()),
       ]),
     );
   }
   await cleanUp.disposeAsync();
 
-  const outcomes = Object.entries(transfers.ids).map(([name, ids]) => `${ids.length} ${name}`);
   process.stdout.write(
     `\n${describeResults()}\n` +
-      `${describeGrowth(sampler.judged)}\n${load.describe()}transfers: ${outcomes.join(', ')}\n` +
+      `${describeGrowth(sampler.judged)}\n${load.describe()}transfers: ${transfers.describe()}\n` +
       `with failover: ${traffic.describe()}\n` +
       `n1 had ${certificates.size} peer certificates\n\n`,
   );

@@ -1,4 +1,5 @@
-// The ORM traffic of the soak test: interactive bank transfers through Drizzle, in another process.
+// The ORM traffic of the soak test: bank transfers through Drizzle, in another process. They run
+// in ordinary and in concurrent transactions.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
@@ -12,6 +13,12 @@ const clients = join(import.meta.dirname, '../../test/orms/clients');
 const auditSql = `SELECT sum(balance), sum(balance != 1000
   + (SELECT total(amount) FROM payment WHERE receiver = wallet.id)
   - (SELECT total(amount) FROM payment WHERE sender = wallet.id)) FROM wallet`;
+
+interface Transfer {
+  readonly id: number;
+  readonly outcome: string;
+  readonly kind: string;
+}
 
 /** What an application needs to connect as the administrator. `ca` is a path. */
 export const newLogin = async (cluster: Cluster) => {
@@ -33,20 +40,30 @@ export const startTransfers = async (cluster: Cluster) => {
       DATABASE_URL: urls[0],
       DATABASE_URLS: urls.join(),
       DATABASE_TOKEN: token,
+      DATABASE_CA: ca,
       PAUSE_MS: '1000',
     },
   });
   const closed = once(child, 'close');
-  const ids = { committed: [] as number[], failed: [] as number[], unknown: [] as number[] };
+  const ended: Transfer[] = [];
   createInterface(child.stdout).on('line', (line) => {
-    const [id, outcome] = line.split(' ');
-    ids[outcome as keyof typeof ids].push(Number(id));
+    const [id, outcome = '', kind = ''] = line.split(' ');
+    ended.push({ id: Number(id), outcome, kind });
   });
+  const idsOf = (wanted: string): readonly number[] =>
+    ended.filter(({ outcome }) => outcome === wanted).map(({ id }) => id);
   return {
-    ids,
-    waitForCommit: (): Promise<void> => {
-      const { length } = ids.committed;
-      return waitUntil('a transfer commits', () => Promise.resolve(ids.committed.length > length));
+    describe: (): string =>
+      [...Map.groupBy(ended, ({ kind, outcome }) => `${kind} ${outcome}`)]
+        .map(([name, { length }]) => `${name}: ${length}`)
+        .sort()
+        .join(', '),
+    waitForCommits: (): Promise<void> => {
+      const { length } = ended;
+      return waitUntil('a transfer of each kind commits', () => {
+        const committed = ended.slice(length).filter(({ outcome }) => outcome === 'committed');
+        return Promise.resolve(new Set(committed.map(({ kind }) => kind)).size === 2);
+      });
     },
     stop: async (): Promise<void> => {
       child.stdin.end();
@@ -58,8 +75,12 @@ export const startTransfers = async (cluster: Cluster) => {
       const stored = new Set(rows.flat());
       const audit = String(await cluster.query(index, auditSql, 'none'));
       return [
-        ...ids.committed.filter((id) => !stored.has(id)).map((id) => `transfer ${id} is lost`),
-        ...ids.failed.filter((id) => stored.has(id)).map((id) => `failed transfer ${id} is stored`),
+        ...idsOf('committed')
+          .filter((id) => !stored.has(id))
+          .map((id) => `transfer ${id} is lost`),
+        ...idsOf('failed')
+          .filter((id) => stored.has(id))
+          .map((id) => `failed transfer ${id} is stored`),
         ...(stored.size === rows.length ? [] : ['a transfer is stored twice']),
         ...(audit === '5000,0' ? [] : [`the total and the wrong wallets are ${audit}`]),
       ];

@@ -1,13 +1,17 @@
-// Runs concurrent transfers through Drizzle until standard input ends. For each it prints its id
-// and `committed`, `failed` or `unknown`. Balances are read and then written, so a lack of
-// isolation would change the total.
+// Runs transfers through Drizzle until standard input ends: two loops in ordinary transactions with
+// the stock client, and two in concurrent ones with ours. For each it prints its id, `committed`,
+// `failed` or `unknown`, and its kind. Balances are read and then written, so a lack of isolation
+// would change the total.
 import { setTimeout } from 'node:timers/promises';
 import { eq } from 'drizzle-orm';
 import { drizzle } from 'drizzle-orm/libsql';
 import { integer, sqliteTable } from 'drizzle-orm/sqlite-core';
+import { concurrently, createClient } from '../../../clients/javascript/src/index.ts';
 import { connection } from './connection.mjs';
 
+const { DATABASE_URLS: urls, DATABASE_TOKEN: token, DATABASE_CA: ca } = process.env;
 const db = drizzle({ connection });
+const ours = drizzle({ client: createClient({ urls, token, ca }) });
 const wallet = sqliteTable('wallet', { id: integer(), balance: integer() });
 const payment = sqliteTable('payment', {
   id: integer(),
@@ -27,32 +31,44 @@ const add = async (tx, id, change) => {
     .where(eq(wallet.id, id));
 };
 
+const pay = async (tx, id) => {
+  const row = { id, sender: id % 5, receiver: (id + 1 + (id % 4)) % 5, amount: 1 + (id % 17) };
+  await add(tx, row.sender, -row.amount);
+  await add(tx, row.receiver, row.amount);
+  await tx.insert(payment).values(row);
+};
+
 const notCommitted = ['STREAM_EXPIRED', 'TRANSACTION_CLOSED', 'TRANSACTION_TIMEOUT'];
 
-const transfer = async (id) => {
-  const row = { id, sender: id % 5, receiver: (id + 1 + (id % 4)) % 5, amount: 1 + (id % 17) };
-  let sentCommit = false;
-  try {
-    await db.transaction(async (tx) => {
-      await add(tx, row.sender, -row.amount);
-      await add(tx, row.receiver, row.amount);
-      await tx.insert(payment).values(row);
-      sentCommit = true;
-    });
-    return 'committed';
-  } catch (error) {
-    await setTimeout(100);
-    return sentCommit && !notCommitted.includes(error.code) ? 'unknown' : 'failed';
-  }
+const transfers = {
+  ordinary: (id) => {
+    let sentCommit = false;
+    return db
+      .transaction(async (tx) => {
+        await pay(tx, id);
+        sentCommit = true;
+      })
+      .then(
+        () => 'committed',
+        ({ code }) => (sentCommit && !notCommitted.includes(code) ? 'unknown' : 'failed'),
+      );
+  },
+  concurrent: (id) =>
+    concurrently(() => ours.transaction((tx) => pay(tx, id))).then(
+      () => 'committed',
+      ({ code }) => (code === 'OUTCOME_UNKNOWN' ? 'unknown' : 'failed'),
+    ),
 };
 
 let nextId = 0;
 process.stdin.resume();
-const work = async () => {
+const work = async (kind) => {
   while (!process.stdin.readableEnded) {
     const id = nextId++;
-    console.log(`${id} ${await transfer(id)}`);
+    const outcome = await transfers[kind](id);
+    console.log(`${id} ${outcome} ${kind}`);
+    if (outcome !== 'committed') await setTimeout(100);
     if (process.env.PAUSE_MS) await setTimeout(Number(process.env.PAUSE_MS));
   }
 };
-await Promise.all(Array.from({ length: 4 }, work));
+await Promise.all(Object.keys(transfers).flatMap((kind) => [work(kind), work(kind)]));

@@ -30,6 +30,8 @@ export interface TrafficOptions {
   readonly ca: string;
   /** The mean pause of each loop between its calls. */
   readonly pauseMs: number;
+  /** The checkout of another release, whose client then makes half of the calls. */
+  readonly otherCheckout?: string | undefined;
 }
 
 export class Traffic {
@@ -39,11 +41,12 @@ export class Traffic {
   readonly #loopCount: number;
 
   /** The clients must be installed, and the table must exist. */
-  constructor({ orms, urls, token, ca, pauseMs }: TrafficOptions) {
+  constructor({ orms, urls, token, ca, pauseMs, otherCheckout }: TrafficOptions) {
     const env = { DATABASE_URLS: urls.join(), DATABASE_TOKEN: token, DATABASE_CA: ca };
+    const checkouts = [join(clients, '../../..'), otherCheckout ?? []].flat();
     this.#child = spawn(process.execPath, [join(clients, 'traffic.mjs'), ...orms], {
       stdio: ['pipe', 'pipe', 'inherit'],
-      env: { ...env, PAUSE_MS: String(pauseMs) },
+      env: { ...env, PAUSE_MS: String(pauseMs), CHECKOUTS: JSON.stringify(checkouts) },
     });
     this.#closed = once(this.#child, 'close');
     this.#loopCount = 3 * orms.length;

@@ -6,7 +6,11 @@ import { requiresCommit, requiresThat } from '#test/e2e/infrastructure/programs.
 import { javascriptWays } from '#test/e2e/sql/ways/javascript-ways.ts';
 import { startScripts } from '#test/e2e/sql/ways/scripts-in-parts.ts';
 import { has } from '#test/e2e/sql/ways/way.ts';
-import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
+import {
+  checkoutOfCommit,
+  previousRelease,
+  programOfCommit,
+} from '#test/e2e/support/old-release.ts';
 import { canIdentifyPeers, PeerProxy } from '#test/e2e/support/peer-proxy.ts';
 import { processTreeOf, sendSignal } from '#test/e2e/support/process-tree.ts';
 import { routeThroughProxy } from '#test/e2e/support/proxied-cluster.ts';
@@ -35,12 +39,13 @@ interface Scene {
   readonly traffic: Traffic;
 }
 
-const startScene = async (t: TestContext, program?: string): Promise<Scene> => {
+/** @param commit of the nodes, and of the client that makes half of the calls */
+const startScene = async (t: TestContext, commit?: string): Promise<Scene> => {
   await installWithPrisma();
   const cluster = await prepareNodes(t);
   const links = await routeThroughProxy(cluster);
   t.after(() => links.close());
-  await runNodes(cluster, allNodes, program);
+  await runNodes(cluster, allNodes, commit && programOfCommit(commit));
   await cluster.execute(0, [createEntriesSql]);
   const ports = allNodes.map((at) => cluster.portBase + 10 * at);
   const network = await PeerProxy.listen(ports, () => [0, 0, 0, traffic.pid]);
@@ -49,6 +54,7 @@ const startScene = async (t: TestContext, program?: string): Promise<Scene> => {
     urls: allNodes.map((at) => `https://127.0.0.1:${network.portOf(at)}`),
     orms: ['drizzle', 'kysely', 'prisma'],
     pauseMs: isFullSize ? 100 : 250,
+    otherCheckout: commit && checkoutOfCommit(commit),
   });
   t.after(() => traffic.kill());
   t.after(() => network.close());
@@ -150,7 +156,7 @@ test('only open transactions fail, and each write happens once', needsProxy, asy
 });
 
 test('the same holds in the previous release, and in an upgrade', needsRelease, async (t) => {
-  const scene = await startScene(t, programOfCommit(previousRelease));
+  const scene = await startScene(t, previousRelease);
   const { cluster, traffic } = scene;
   const loseResponses = async (): Promise<void> => {
     await cutResponses(scene);

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { type TestContext, test } from 'node:test';
 import { allNodes, prepareNodes, runNodes, stopNode } from '#test/clients/javascript/nodes.ts';
@@ -9,7 +10,11 @@ import { requiresCommit } from '#test/e2e/infrastructure/programs.ts';
 import { startPythonWays } from '#test/e2e/sql/ways/python-ways.ts';
 import { startScripts } from '#test/e2e/sql/ways/scripts-in-parts.ts';
 import { has } from '#test/e2e/sql/ways/way.ts';
-import { previousRelease, programOfCommit } from '#test/e2e/support/old-release.ts';
+import {
+  checkoutOfCommit,
+  previousRelease,
+  programOfCommit,
+} from '#test/e2e/support/old-release.ts';
 import { processTreeOf, sendSignal } from '#test/e2e/support/process-tree.ts';
 import { type Cluster, waitUntilReady } from '#test/harness/cluster.ts';
 import { eventually } from '#test/harness/wait.ts';
@@ -24,13 +29,13 @@ const differencesSql = `SELECT id FROM account WHERE balance <>
   (SELECT total(target = account.id) - total(source = account.id) FROM transfer)`;
 
 /** Starts three nodes, and a program that prints a line for each attempt at a transfer. */
-const startTransfers = async (t: TestContext, program: string, server?: string) => {
+const startTransfers = async (t: TestContext, program: string, server?: string, variables = {}) => {
   await installPython();
   const cluster = await prepareNodes(t);
   await runNodes(cluster, allNodes, server);
   const application = spawn(python, [program], {
     cwd: sources,
-    env: variablesOf(cluster),
+    env: { ...variablesOf(cluster), ...variables },
     stdio: ['pipe', 'pipe', 'inherit'],
   });
   const exited = once(application, 'close');
@@ -102,12 +107,24 @@ test('no transfer is lost or doubled, and each error is true', needsPython, asyn
   await assertStored(cluster, names.get('committed') ?? []);
 });
 
-test(
-  'no statement or batch fails in an upgrade from the previous release',
-  needsRelease,
-  async (t) => {
+const clients = {
+  'this client': () => ({}),
+  ...(isFullSize && {
+    "the previous release's client": () => ({
+      ['PYTHONPATH']: join(checkoutOfCommit(previousRelease), 'clients/python/src'),
+    }),
+  }),
+};
+
+for (const [client, variablesFor] of Object.entries(clients)) {
+  test(`no statement or batch of ${client} fails in an upgrade`, needsRelease, async (t) => {
     const old = programOfCommit(previousRelease);
-    const { cluster, waitForProgress, finish } = await startTransfers(t, 'tests/transfers.py', old);
+    const { cluster, waitForProgress, finish } = await startTransfers(
+      t,
+      'tests/transfers.py',
+      old,
+      variablesFor(),
+    );
     // Each node stops as the leader, so an old node leads new ones, and a new node an old one.
     for (const at of allNodes) {
       await cluster.transferTo(at);
@@ -121,8 +138,8 @@ test(
     names.delete('retry');
     assert.deepEqual([...names.keys()], ['committed']);
     await assertStored(cluster, names.get('committed') ?? []);
-  },
-);
+  });
+}
 
 test('an async engine survives two kills while tasks are cancelled', needsPython, async (t) => {
   const { cluster, killLeader, finish } = await startTransfers(t, 'tests/async_transfers.py');

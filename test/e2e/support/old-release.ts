@@ -1,7 +1,7 @@
 // Builds earlier commits, for the tests of upgrades and for benchmarks.
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 
 /** The commit from which the tests upgrade: that of 2.0.0. */
 export const previousRelease = 'd47e34369f2514c417c20c3190653228cde04608';
@@ -75,6 +75,9 @@ export const buildOfCommit = (commit: string): string => {
   execFileSync('flock', [`${directory}.lock`, ...build], { cwd: root, stdio: 'inherit' });
   return join(directory, 'old');
 };
+
+/** The sources and dependencies from which {@link buildOfCommit} builds. */
+export const checkoutOfCommit = (commit: string): string => dirname(buildOfCommit(commit));
 
 /** The main file of `stockade` in {@link buildOfCommit}. */
 export const programOfCommit = (commit: string): string =>

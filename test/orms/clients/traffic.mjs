@@ -1,14 +1,20 @@
 // An application on stockadedb-client that never retries. Each ORM in its arguments inserts rows in
 // three ways, until standard input ends. test/orms/traffic.ts reads the line that each call prints.
 import { setTimeout } from 'node:timers/promises';
-import { connection, createClient } from '../../../clients/javascript/src/index.ts';
 import { transports } from './transports.mjs';
 
 const pauseMs = Number(process.env.PAUSE_MS);
-const ownClients = transports.map(({ options }) => createClient(options));
-const configs = transports.map(({ options }) => connection(options));
+const releases = await Promise.all(
+  JSON.parse(process.env.CHECKOUTS).map(
+    (path) => import(`${path}/clients/javascript/src/index.ts`),
+  ),
+);
+const madeBy = (name) =>
+  releases.flatMap((release) => transports.map(({ options }) => release[name](options)));
+const ownClients = madeBy('createClient');
+const configs = madeBy('connection');
 
-/** Its calls take both functions and both transports in turn. `stock` is an `@libsql/client`. */
+/** Its calls take each release, function and transport in turn. `stock` is an `@libsql/client`. */
 const clientWith = (stock) => {
   const clients = [...ownClients, ...configs.map((config) => stock.createClient(config))];
   let turn = Math.floor(Math.random() * clients.length);

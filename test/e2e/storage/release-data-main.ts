@@ -86,6 +86,18 @@ const writeInBulk = async (table: string): Promise<void> => {
   );
 };
 
+/** Two transactions that are open together, and commit in the other order. */
+const writeConcurrently = async (table: string): Promise<void> => {
+  const ids: string[] = [];
+  for (const name of ['first', 'second']) {
+    const { id } = (await post('/db/transaction?concurrent')) as { readonly id: string };
+    const insert = `INSERT INTO ${table} (value) VALUES ('${name} ' || random())`;
+    await post(`/db/transaction/${id}`, JSON.stringify([insert]));
+    ids.unshift(id);
+  }
+  for (const id of ids) await post(`/db/transaction/${id}/commit`);
+};
+
 const schema = `CREATE TABLE item (id INTEGER PRIMARY KEY, value, at DEFAULT CURRENT_TIMESTAMP);
   CREATE INDEX item_value ON item (value);
   CREATE VIRTUAL TABLE words USING fts5(text);
@@ -118,6 +130,7 @@ const writeEverything = async (round: string): Promise<void> => {
   await record('/db/execute', `INSERT INTO ${round} VALUES (2)`, { 'idempotency-key': round });
   await recordRepeatable(`${round}-row`, 'INSERT INTO item (value) VALUES (random()) RETURNING *');
   await writeInBulk('item');
+  await writeConcurrently('item');
   await cluster.execute(0, ['ANALYZE']);
   await cluster.execute(0, ['VACUUM']);
 };

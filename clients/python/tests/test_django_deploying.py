@@ -84,6 +84,10 @@ def test_what_asks_for_a_lock_takes_the_writer(products, read_committed, holds_w
         assert holds_writer()
 
 
+def test_the_compiler_has_the_name_of_djangos_own(products):
+    assert repr(products.all().query.get_compiler("default")).startswith("<SQLCompiler ")
+
+
 def test_by_default_a_read_takes_the_writer(products, holds_writer):
     with transaction.atomic():
         products.count()

@@ -44,4 +44,6 @@ def _locking(compiler: Any) -> Any:
                 self.connection.take_writer_with_next_statement()
             return super().as_sql(*arguments, **options)
 
+    # Django's `repr` of a compiler shows this name.
+    SQLCompiler.__qualname__ = compiler.__qualname__
     return SQLCompiler

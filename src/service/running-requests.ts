@@ -6,6 +6,7 @@ import { Slab } from '#base/io/slab.ts';
 import type { CancelScope } from '#base/json/cluster-overview.ts';
 import { payloadBytesMax, resultIdleMs } from '#base/limits.ts';
 import { Histogram } from '#base/telemetry/histogram.ts';
+import { splitRecordedError } from '#db/sql/statement-text.ts';
 import { tokensOf } from '#db/sql/tokenizer.ts';
 import type { DoubleQuotedStrings } from '#protocol/authorization.ts';
 import type { JobSignal } from '#protocol/backend.ts';
@@ -445,4 +446,7 @@ export const redactSql = (
 };
 
 /** The authorizer may end a text with a NUL and an error message, which can quote a value. */
-export const withoutRecordedError = (text: string): string => text.replace(/\0.*/s, '…');
+export const withoutRecordedError = (text: string): string => {
+  const [sql, message] = splitRecordedError(text);
+  return message === undefined ? sql : `${sql}…`;
+};

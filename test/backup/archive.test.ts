@@ -20,6 +20,7 @@ import { rangesOf, readCatalog } from '#backup/store/catalog.ts';
 import { systemFiles } from '#base/io/file-system.ts';
 import { formatTime } from '#base/io/time-text.ts';
 import { ownEngine } from '#db/determinism/engine-fingerprint.ts';
+import { recordedError } from '#db/sql/statement-text.ts';
 import { openEngine } from '#db/sqlite/connection.ts';
 import { currentDatabaseFiles } from '#db/storage/database-files.ts';
 import { encodeMaintenance } from '#protocol/maintenance-codec.ts';
@@ -281,6 +282,17 @@ test('an index in two timelines, or a store with two clusters, needs a choice', 
   copyFileSync(second, join(database.storePath, foreign));
   await assert.rejects(database.restore({}), refusal('not_found', /2 clusters/));
   assert.equal((await database.restore({ cluster: '01234567' })).content, recovered.contentHash());
+});
+
+test('history shows the error of a statement that could not be prepared as a comment', async (t) => {
+  const { database } = await withThreeSegments(t);
+  database.write([`DELETE FROM t; ${recordedError('no such table: a\nb')}`], { user: 'eve' });
+  await database.archive();
+  const history = async (...args: string[]) =>
+    (await stockade(['history', '--store', database.storeFile, '--user', 'eve', ...args])).stdout;
+  const sql = 'DELETE FROM t; -- failed: no such table: a b';
+  assert.equal((await history()).split('  eve  ')[1], `${sql}\n`);
+  assert.equal(JSON.parse(await history('--json')).statements[0].sql, sql);
 });
 
 test('BAK-04: history shows who wrote what, and restore saves the state before it', async (t) => {

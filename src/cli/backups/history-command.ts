@@ -13,6 +13,7 @@ import { systemFiles } from '#base/io/file-system.ts';
 import { formatTime } from '#base/io/time-text.ts';
 import { escapeForTerminal } from '#base/text/escape.ts';
 import { jsonOption } from '#cli/options.ts';
+import { splitRecordedError } from '#db/sql/statement-text.ts';
 import type { Value } from '#protocol/command.ts';
 import { archiveCommand, warnOfUntraced } from './filter-options.ts';
 import { findStore, useStore } from './store-options.ts';
@@ -80,7 +81,7 @@ const formatJson = (
     statements: statements.map(({ sql, positional, named, credentialId, clientAddress }) => ({
       token: credentialId,
       address: clientAddress,
-      sql,
+      sql: withErrorAsComment(sql),
       values: positional.map(describeValue),
       named: Object.fromEntries(named.map(([name, value]) => [name, describeValue(value)])),
     })),
@@ -96,11 +97,17 @@ const formatText = ({ index, timeMs, user, statements }: ArchivedWrite): string 
       ];
       const columns = [index, formatTime(timeMs), user || '-'];
       if (clientAddress !== undefined) columns.push(credentialId ?? '-', clientAddress);
-      columns.push(sql.replaceAll(/\s+/g, ' ').trim());
+      columns.push(withErrorAsComment(sql).replaceAll(/\s+/g, ' ').trim());
       if (values.length > 0) columns.push(`[${values.join(', ')}]`);
       return `${escapeForTerminal(columns.join('  '))}\n`;
     })
     .join('');
+
+/** In place of a statement that SQLite could not prepare, the log has only its error. */
+const withErrorAsComment = (text: string): string => {
+  const [sql, message] = splitRecordedError(text);
+  return message === undefined ? sql : `${sql}-- failed: ${message.replaceAll(/\s+/g, ' ')}`;
+};
 
 const shortLiteralOf = (value: Value): string => {
   const literal = describeValue(value);

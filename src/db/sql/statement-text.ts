@@ -149,6 +149,12 @@ const errorMark = '\0';
 /** A text that does nothing but fail with `message`, on every replica. */
 export const recordedError = (message: string): string => `${errorMark}${message}`;
 
+/** The statements of a text, and the message of the {@link recordedError} in which it may end. */
+export const splitRecordedError = (text: string): readonly [sql: string, message?: string] => {
+  const errorAt = text.indexOf(errorMark);
+  return errorAt < 0 ? [text] : [text.slice(0, errorAt), text.slice(errorAt + errorMark.length)];
+};
+
 const nulRefusal: Refusal = {
   reason: 'the text contains a NUL character',
   hint: 'pass such a value as a parameter',

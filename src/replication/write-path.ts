@@ -398,7 +398,7 @@ export class WritePath implements SequencedWriter {
 }
 
 const refusalFrom = ({ code, message, hint }: RefusedRequest): WriteRefusal =>
-  refused(code, hint === '' ? message : `${message}; ${hint}`);
+  refused(code, hint === '' ? message : `${message}. ${hint}`);
 
 const stepReplyFrom = (result: StepResult | TriedStep): StepReply =>
   result.kind === 'refused' ? refusalFrom(result) : result;

@@ -77,13 +77,8 @@ export const restoreCommand = clientCommand('restore')
     // A forgotten file must not silently become a restore from the node's store.
     if ((file ?? storeOnly) === undefined)
       command.error('specify a file, or --store, --to or --before');
-    if (file !== undefined && storeOnly !== undefined) {
-      command.error(
-        store === undefined
-          ? `--${storeOnly} needs --store`
-          : 'specify a file or --store, not both',
-      );
-    }
+    if (file !== undefined && storeOnly !== undefined)
+      command.error(`specify a file or --${storeOnly}, not both`);
     if (options.inSteps && file === undefined) command.error('--in-steps needs a file of SQL');
     if (options.resume !== undefined && !options.inSteps)
       command.error('--resume needs --in-steps');

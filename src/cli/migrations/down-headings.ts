@@ -4,7 +4,7 @@
 import { readScript } from '#db/load/read-script.ts';
 import { tokenFrom } from '#db/sql/tokenizer.ts';
 
-const downWord = /^(?:downs?|downgrade|rollback|undo|revert|reverse)$/;
+const downWord = /^(?:downs?|downgrade|rollback|undo|revert|reverse|teardown)$/;
 
 /** The words that a heading may have beside its down word. */
 const fillers: ReadonlySet<string> = new Set(
@@ -18,7 +18,7 @@ const wordsOf = (phrase: string): readonly string[] =>
   phrase
     .replaceAll(/(?<=\p{Ll})(?=\p{Lu})/gu, ' ')
     .toLowerCase()
-    .replaceAll(/roll[ _-]back/g, 'rollback')
+    .replaceAll(/(?<=roll)[ _-](?=back)|(?<=tear)[ _-](?=down)/g, '')
     .match(/[\p{L}`'"]+/gu)
     ?.filter((word) => !fillers.has(word)) ?? [];
 

@@ -129,6 +129,8 @@ test('a comment that looks like the heading of a down section is refused, and pr
     '-- To revert, run this',
     '-- DOWN removes e',
     '-- MigrateDown',
+    '-- Teardown',
+    '-- Tear down',
     '-- 002_add_e.down.sql',
     '-- Add e (rollback)',
   ])

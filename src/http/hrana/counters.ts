@@ -162,11 +162,17 @@ export const countersAfter = (
   };
 };
 
-/** The error of a trigger does not say whether it came from RAISE(FAIL). */
+/** Also matches a few statements with one row, such as those with a subquery. */
+const severalRows = /\bSELECT\b|\)\s*(?:--|\/\*|,\s*[-(/])/i;
+
+/**
+ * An error does not say whether it came from a trigger's RAISE(FAIL), or from a table's
+ * ON CONFLICT FAIL, which keeps the rows before the one that fails.
+ */
 const mayHaveKeptRows = ({ text }: ClassifiedSql, failure: Failure): boolean =>
   failure.code === 'RESPONSE_TOO_LARGE' ||
   failure.extended_code === 'SQLITE_CONSTRAINT_TRIGGER' ||
-  (failure.code === 'SQLITE_CONSTRAINT' && /\bOR\s+FAIL\b/i.test(text));
+  (failure.code === 'SQLITE_CONSTRAINT' && (/\bOR\s+FAIL\b/i.test(text) || severalRows.test(text)));
 
 const rowidWithoutReport = ({ rowid }: StreamCounters, sql: ClassifiedSql, result: Output) => {
   if (!mayInsert(sql)) return rowid;

@@ -86,7 +86,11 @@ test('after a failed INSERT, a stream gives the rowid of a stored row, or refuse
 test('a stream has no rowid after an INSERT that FAIL may have left rows of', async (t) => {
   const { db } = await open(t);
   await db.run(`CREATE TRIGGER stop AFTER INSERT ON child BEGIN SELECT RAISE(FAIL, 'stop'); END`);
+  await db.run('CREATE TABLE tag(name UNIQUE ON CONFLICT FAIL)');
   for (const failing of [
+    "INSERT INTO tag VALUES ('a'), ('a')",
+    "INSERT INTO tag VALUES ('b'), -- and again\n('b')",
+    "INSERT INTO tag SELECT 'c' UNION ALL SELECT 'c'",
     "INSERT OR FAIL INTO parent(code) VALUES ('b'), ('a')",
     'INSERT INTO child VALUES (1)',
   ]) {

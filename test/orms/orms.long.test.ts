@@ -116,17 +116,20 @@ test('bank transfers through Drizzle keep their total and happen once while lead
   const { child } = bank;
   context.after(() => child.kill());
   const outcomes = new Map<string, string>();
+  const committedKinds: string[] = [];
   createInterface(child.stdout ?? assert.fail()).on('line', (line) => {
-    const [id = '', outcome = ''] = line.split(' ');
+    const [id = '', outcome = '', kind = ''] = line.split(' ');
     outcomes.set(id, outcome);
+    if (outcome === 'committed') committedKinds.push(kind);
   });
   const count = (expected: string): number =>
     [...outcomes.values()].filter((outcome) => outcome === expected).length;
   const waitForCommits = (): Promise<unknown> => {
-    const goal = count('committed') + 25;
-    return eventually('transfers commit', async () => {
+    const { length } = committedKinds;
+    return eventually('transfers of each kind commit', async () => {
       if (child.exitCode !== null) await bank;
-      return count('committed') >= goal;
+      const since = Map.groupBy(committedKinds.slice(length), (kind) => kind);
+      return since.size === 2 && since.values().every((all) => all.length >= 25);
     });
   };
   for (let round = 0; round < 3; round++) {

@@ -48,7 +48,10 @@ export const findCommit = (commit: string): string | undefined => {
 export const describeMissingCommit = (commit: string): string =>
   `git does not find the commit ${commit}: use a full clone, or run \`git fetch --unshallow\``;
 
-/** `complete` is written last, so that an interrupted build is repeated instead of used. */
+/**
+ * `complete` is written last, so that an interrupted build is repeated instead of used. The old
+ * development tools would add half to the cost, so the bundler uses the esbuild of this checkout.
+ */
 const buildScript = `
   directory=$1 commit=$2 node=$3
   if [ -e "$directory/complete" ]; then exit; fi
@@ -56,7 +59,8 @@ const buildScript = `
   mkdir "$directory"
   git archive "$commit" | tar -x -C "$directory"
   cd "$directory"
-  "$node" tools/run.mjs tools/bundle.mjs old
+  npm ci --omit=dev --no-audit --loglevel=error >&2
+  "$node" tools/bundle.mjs old
   touch complete`;
 
 /**

@@ -163,7 +163,7 @@ export const countersAfter = (
 };
 
 /** Also matches a few statements with one row, such as those with a subquery. */
-const severalRows = /\bSELECT\b|\)\s*(?:--|\/\*|,\s*[-(/])/i;
+const severalRows = /\b(?:SELECT|UNION)\b|\)\s*(?:--|\/\*|,\s*[-(/])/i;
 
 /**
  * An error does not say whether it came from a trigger's RAISE(FAIL), or from a table's

@@ -91,6 +91,7 @@ test('a stream has no rowid after an INSERT that FAIL may have left rows of', as
     "INSERT INTO tag VALUES ('a'), ('a')",
     "INSERT INTO tag VALUES ('b'), -- and again\n('b')",
     "INSERT INTO tag SELECT 'c' UNION ALL SELECT 'c'",
+    "INSERT INTO tag VALUES ('d') UNION ALL VALUES ('d')",
     "INSERT OR FAIL INTO parent(code) VALUES ('b'), ('a')",
     'INSERT INTO child VALUES (1)',
   ]) {

@@ -133,9 +133,13 @@ export const conditionOf = (error: unknown): Condition | undefined =>
 export const internalErrorMessage =
   'Internal server error; search the log of the node for the request id';
 
+/** What failed, and what to do if there is a hint, as one text. */
+export const withHint = (message: string, hint = ''): string =>
+  hint === '' ? message : `${message}. ${hint}`;
+
 /** The message of an error as a client gets it, with its hint. */
-export const fullMessageOf = ({ message, details: { hint } }: CodedError): string =>
-  hint === undefined ? message : `${message}. ${hint}`;
+export const fullMessageOf = ({ message, details }: CodedError): string =>
+  withHint(message, details.hint);
 
 /** Returns a CodedError as it is, and gives any other error this code. */
 export const toCodedError = (error: unknown, code: ErrorCode = 'internal'): CodedError =>

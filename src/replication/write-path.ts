@@ -3,6 +3,7 @@
 // Entries are built here, from the node's requests and the writer's findings.
 // See "A write" in docs/internals/architecture.md.
 
+import { withHint } from '#base/errors.ts';
 import { invariant } from '#base/invariant.ts';
 import type { Clock } from '#base/io/clock.ts';
 import type { Random } from '#base/io/random.ts';
@@ -398,7 +399,7 @@ export class WritePath implements SequencedWriter {
 }
 
 const refusalFrom = ({ code, message, hint }: RefusedRequest): WriteRefusal =>
-  refused(code, hint === '' ? message : `${message}. ${hint}`);
+  refused(code, withHint(message, hint));
 
 const stepReplyFrom = (result: StepResult | TriedStep): StepReply =>
   result.kind === 'refused' ? refusalFrom(result) : result;

@@ -2,7 +2,7 @@
 // previous material stays in use.
 
 import { isDeepStrictEqual } from 'node:util';
-import { CodedError } from '#base/errors.ts';
+import { CodedError, describeFailure } from '#base/errors.ts';
 import type { Logger } from '#base/telemetry/logger.ts';
 
 export type ReloadResult =
@@ -72,9 +72,7 @@ export class MaterialWatch<M> {
 
   /** Why the last poll did not take the files, and what to do. Undefined if they are in use. */
   get refusal(): string | undefined {
-    if (this.#failure === undefined) return undefined;
-    const { message, details } = this.#failure;
-    return `${message}. ${details.hint ?? ''}`.trim();
+    return this.#failure && describeFailure(this.#failure);
   }
 
   /** Checks the files now. */

@@ -1,6 +1,6 @@
 // The methods that a node serves to its API servers.
 
-import { CodedError, messageOf } from '#base/errors.ts';
+import { CodedError, fullMessageOf, messageOf } from '#base/errors.ts';
 import type { Channel } from '#base/ipc/channel.ts';
 import { createOutputBudget } from '#base/ipc/child-output.ts';
 import type { LogSink } from '#base/telemetry/log-sink.ts';
@@ -178,11 +178,9 @@ const createReload = (users: NodeServiceParts['users']) => {
 };
 
 const refusalFrom = (error: unknown): BackendRefusal => {
-  const message = messageOf(error);
   if (!(error instanceof CodedError))
-    return { ...refused('internal', message), applied: 'unknown' };
-  const { hint, applied = 'no' } = error.details;
-  return { ...refused(error.code, hint === undefined ? message : `${message}. ${hint}`), applied };
+    return { ...refused('internal', messageOf(error)), applied: 'unknown' };
+  return { ...refused(error.code, fullMessageOf(error)), applied: error.details.applied ?? 'no' };
 };
 
 interface Forward {

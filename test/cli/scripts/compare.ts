@@ -101,8 +101,17 @@ const classify = (
     return ['refused: a deferred key that spans steps', true];
   if (hasForgottenOrphan && error.includes('FOREIGN KEY constraint failed'))
     return ['refused: an orphan that SQLite forgets', true];
+  const loadsFile = /load|restore|steps/.test(way.name);
+  if (loadsFile && lacksParent(states.at(-1)?.content) && error.includes('--allow broken-keys'))
+    return ['refused: a key whose parent table is gone', true];
   return ['it fails, but SQLite succeeds', false];
 };
+
+/** Whether a foreign key names a table that this content does not have. */
+const lacksParent = (content = ''): boolean =>
+  [...content.matchAll(/REFERENCES "?(\w+)/g)].some(
+    ([, parent]) => !`\n${content}`.includes(`\n${parent}: `),
+  );
 
 /** Whether the transaction that is open after `count` statements has only created and inserted. */
 const onlyAdds = (script: readonly string[], states: Expectation['states'], count: number) => {

@@ -217,17 +217,16 @@ test(
     const { processes } = JSON.parse((await cluster.request(0, '/status')).text) as {
       processes: { node: number };
     };
-    const processTree = processTreeOf(processes.node);
-    assert.ok(
-      processTree.length >= 3,
-      `node, writer and API server at least: ${processTree.length}`,
-    );
-    for (const pid of processTree) {
+    const umasks: string[] = [];
+    for (const pid of processTreeOf(processes.node)) {
       const limits = readProcFile(pid, 'limits');
       if (limits !== '') assert.match(limits, /^Max core file size +0 +0 /m, `process ${pid}`);
-      const status = readProcFile(pid, 'status');
-      if (status !== '') assert.match(status, /^Umask:\t0077$/m, `process ${pid}`);
+      // A process that has just exited is still listed, without a umask.
+      const umask = /^Umask:\t(.*)$/m.exec(readProcFile(pid, 'status'))?.[1];
+      if (umask !== undefined) umasks.push(umask);
     }
+    assert.ok(umasks.length >= 3, `node, writer and API server at least: ${umasks.length}`);
+    assert.deepEqual(new Set(umasks), new Set(['0077']));
   },
 );
 

@@ -37,6 +37,11 @@ const streamModule = '/usr/lib/nginx/modules/ngx_stream_module.so';
 const writeIntervalMs = 200;
 /** Those of test/orms/clients/busy.mjs, and the WebSocket. */
 const callKinds = 7;
+/**
+ * A stop spares only the requests that need less than the drain. The clients keep the writer busy,
+ * so on a machine that also runs other tests, a transaction can wait longer than the default.
+ */
+const drainMs = isFullSize ? 5000 : 20_000;
 
 interface Call {
   readonly kind: string;
@@ -50,7 +55,8 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
   // No call may fail, but an unplanned election would fail an open transaction.
   const cluster = await Cluster.startEdited(
     (text) =>
-      `${behindBalancer(text)}raft:\n  electionMs: ${isFullSize ? 600 : steadyElectionMs}\n`,
+      behindBalancer(text).replace('node:\n', `node:\n  drainMs: ${drainMs}\n`) +
+      `raft:\n  electionMs: ${isFullSize ? 600 : steadyElectionMs}\n`,
     ['--no-restart'],
     isFullSize ? programOfCommit(previousRelease) : undefined,
   );
@@ -281,7 +287,8 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
       startMs = performance.now();
       running[0]?.kill('SIGTERM');
       await eventually('the idle connection is closed', async () => kept.destroyed);
-      assert.ok(performance.now() - startMs >= 7000, 'it lasts for the notice and the drain');
+      const lastedMs = performance.now() - startMs;
+      assert.ok(lastedMs >= 2000 + drainMs, 'it lasts for the notice and the drain');
     },
   );
   await Promise.all(running.map((node) => killAndWait(node, 'SIGKILL')));

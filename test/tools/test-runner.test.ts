@@ -53,13 +53,14 @@ const run = (
 test('a file fails if a test fails, or if its process ends early, whatever its exit code', async (t) => {
   const tests = {
     'passes.cjs': '',
-    'throws.cjs': 'throw new Error()',
+    'throws.cjs': "throw new Error('the cause')",
     'exits.cjs': 'process.exit(0)',
     'killed.cjs': "process.kill(process.pid, 'SIGKILL')",
   };
   const summary = describeRun(await run(t, tests));
   const failed = /^Failed:\n((?: {2}.*\n)+)/m.exec(summary)?.[1]?.trim().split(/\s+/);
   assert.deepEqual(failed?.toSorted(), ['exits.cjs', 'killed.cjs', 'throws.cjs']);
+  assert.match(summary, /^test at throws\.cjs.*\n✖ it .*\n {2}Error: the cause$/m);
   assert.match(summary, /^1 passed, 3 failed, 0 skipped$/m);
 });
 

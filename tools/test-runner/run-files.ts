@@ -46,6 +46,8 @@ export interface FileResult {
   readonly seconds: number;
   /** Of its process and those descendants that did not outlive their parent. NaN without /proc. */
   readonly cpuSeconds: number;
+  /** The start of Node.js's report on the tests that failed, if it printed one. */
+  readonly failures?: string | undefined;
 }
 
 export interface Run {
@@ -59,6 +61,7 @@ export interface Run {
 const sampleSeconds = 0.5;
 const progressSeconds = 60;
 const slowestCount = 20;
+const failureLinesMax = 40;
 
 const nowSeconds = (): number => performance.now() / 1000;
 
@@ -160,7 +163,9 @@ const runFile = async (file: string, options: RunOptions): Promise<FileResult> =
     const totals = /^ℹ tests \d+\n(?:ℹ \w+ [\d.]+\n)+/m;
     print(`${failed > 0 ? 'FAILED' : 'ok'} ${file} (${times})\n${output.replace(totals, '')}`);
   }
-  return { file, passed: count('pass'), failed, skipped: count('skipped'), seconds, cpuSeconds };
+  const failures = output.split('✖ failing tests:\n\n')[1]?.split('\n', failureLinesMax).join('\n');
+  const counts = { passed: count('pass'), failed, skipped: count('skipped') };
+  return { file, ...counts, seconds, cpuSeconds, failures };
 };
 
 /**
@@ -255,6 +260,8 @@ export const describeRun = ({ results, leftOut, seconds, cpuSeconds }: Run): str
       slowest.map((one) => `${column(one.seconds)} ${column(one.cpuSeconds)}  ${one.file}`),
     ),
     ...section('Left out for lack of time:', leftOut.toSorted()),
+    // A log that keeps only its end must still say why a test failed.
+    ...(results.length > 1 ? results.flatMap(({ failures }) => failures ?? []) : []),
     ...section(
       'Failed:',
       results.filter(({ failed }) => failed > 0).map(({ file }) => file),

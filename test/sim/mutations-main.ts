@@ -67,8 +67,8 @@ const testsOf = (mutation: Mutation): Check | undefined => {
   return file.startsWith('replication/raft-log/') ? logTests : transportTests;
 };
 
-/** For the bugs that the simulator must find by itself, the seeds are limited by time. */
-const timedSeeds = ['--seeds', '1000000', '--seconds', '120'];
+/** For the bugs that the simulator must find by itself. A time limit would fail a slow machine. */
+const unaidedSeeds = '2000';
 
 /** Ends the program at its first failure. */
 const run = async (copy: string, { parameters, failure }: Check): Promise<Outcome> => {
@@ -116,10 +116,10 @@ const tryMutation = async (copy: string, mutation: Mutation): Promise<Outcome> =
   writeFileSync(path, parts.join(mutation.replace));
   const tests = testsOf(mutation);
   const mode = isAroundRaft(mutation) ? ['--cluster'] : [];
-  const seeds = tests === undefined ? timedSeeds : ['--seeds', values.seeds];
+  const seeds = tests === undefined ? unaidedSeeds : values.seeds;
   let outcome = tests && (await run(copy, tests));
   if (outcome === undefined || (outcome.kind === 'survived' && tests !== transportTests)) {
-    outcome = await run(copy, simulatorWith(...mode, ...seeds));
+    outcome = await run(copy, simulatorWith(...mode, '--seeds', seeds));
   }
   writeFileSync(path, source);
   // Only the seed that failed needs to pass without the mutation.

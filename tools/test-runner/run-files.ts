@@ -247,7 +247,7 @@ export const runFiles = async (options: RunOptions): Promise<Run> => {
 
 /** The slowest files, those that were left out or failed, and the totals. */
 export const describeRun = ({ results, leftOut, seconds, cpuSeconds }: Run): string => {
-  const sum = (key: Exclude<keyof FileResult, 'file'>): number =>
+  const sum = (key: Exclude<keyof FileResult, 'file' | 'failures'>): number =>
     Math.round(results.reduce((total, result) => total + result[key], 0));
   const section = (title: string, lines: readonly string[]): readonly string[] =>
     lines.length === 0 ? [] : [title, ...lines.map((line) => `  ${line}`), ''];

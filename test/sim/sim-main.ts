@@ -1,7 +1,7 @@
 // Runs the simulator over many seeds and prints statistics.
 //
 //  npm run sim -- [--sequencer | --upgrade | --slow | --cluster] [--snapshot] [--seeds N]
-//    [--from S] [--seconds N] [--steps N] [--trace] [--keep]
+//    [--from S] [--steps N] [--trace] [--keep]
 //
 // For a failing seed, prints a trace and the command that reproduces it.
 import { parseArgs } from 'node:util';
@@ -18,7 +18,6 @@ const { values } = parseArgs({
     slow: { type: 'boolean', default: false },
     snapshot: { type: 'boolean', default: false },
     cluster: { type: 'boolean', default: false },
-    seconds: { type: 'string', default: 'Infinity' },
     keep: { type: 'boolean', default: false },
   },
 });
@@ -28,12 +27,9 @@ const print = (text: string): void => {
   process.stdout.write(`${text}\n`);
 };
 if (seeds === undefined || from === undefined || steps === undefined) process.exit(2);
-if (
-  ![seeds, from, steps].every((value) => Number.isSafeInteger(value) && value > 0) ||
-  !(Number(values.seconds) > 0)
-) {
+if (![seeds, from, steps].every((value) => Number.isSafeInteger(value) && value > 0)) {
   print(
-    'usage: sim-main.ts [--sequencer | --upgrade | --slow | --cluster] [--snapshot] [--seeds N] [--from S] [--seconds N] [--steps N] [--trace] [--keep]',
+    'usage: sim-main.ts [--sequencer | --upgrade | --slow | --cluster] [--snapshot] [--seeds N] [--from S] [--steps N] [--trace] [--keep]',
   );
   process.exit(2);
 }
@@ -56,10 +52,9 @@ const run = async (seed: number, trace: boolean) => {
 
 const totals = new Map<string, number>();
 const startedAt = performance.now();
-const deadline = startedAt + 1000 * Number(values.seconds);
 let failures = 0;
 let seedsRun = 0;
-for (let seed = from; seed < from + seeds && performance.now() < deadline; seed += 1) {
+for (let seed = from; seed < from + seeds; seed += 1) {
   const result = await run(seed, values.trace);
   seedsRun += 1;
   for (const [name, count] of Object.entries(result.counts))

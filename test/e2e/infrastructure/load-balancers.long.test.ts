@@ -11,6 +11,7 @@ import { type TestContext, test } from 'node:test';
 import { setTimeout } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import { withLocalNode } from '#cli/cluster/admin-client.ts';
+import { sections } from '#config/settings.ts';
 import { hashPassword } from '#security/auth/hash-password.ts';
 import { startCallers } from '#test/clients/javascript/callers.ts';
 import {
@@ -41,7 +42,7 @@ const callKinds = 7;
  * A stop spares only the requests that need less than the drain. The clients keep the writer busy,
  * so on a machine that also runs other tests, a transaction can wait longer than the default.
  */
-const drainMs = isFullSize ? 5000 : 20_000;
+const drainMs = isFullSize ? Number(sections.node.drainMs.schema.default) : 20_000;
 
 interface Call {
   readonly kind: string;
@@ -55,7 +56,7 @@ test('rolling restarts behind load balancers', requires('haproxy', 'nginx'), asy
   // No call may fail, but an unplanned election would fail an open transaction.
   const cluster = await Cluster.startEdited(
     (text) =>
-      behindBalancer(text).replace('node:\n', `node:\n  drainMs: ${drainMs}\n`) +
+      `${behindBalancer(text)}node.drainMs: ${drainMs}\n` +
       `raft:\n  electionMs: ${isFullSize ? 600 : steadyElectionMs}\n`,
     ['--no-restart'],
     isFullSize ? programOfCommit(previousRelease) : undefined,

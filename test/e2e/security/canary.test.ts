@@ -217,16 +217,17 @@ test(
     const { processes } = JSON.parse((await cluster.request(0, '/status')).text) as {
       processes: { node: number };
     };
-    const umasks: string[] = [];
+    let masked = 0;
     for (const pid of processTreeOf(processes.node)) {
       const limits = readProcFile(pid, 'limits');
       if (limits !== '') assert.match(limits, /^Max core file size +0 +0 /m, `process ${pid}`);
       // A process that has just exited is still listed, without a umask.
       const umask = /^Umask:\t(.*)$/m.exec(readProcFile(pid, 'status'))?.[1];
-      if (umask !== undefined) umasks.push(umask);
+      if (umask === undefined) continue;
+      assert.equal(umask, '0077', `process ${pid}`);
+      masked += 1;
     }
-    assert.ok(umasks.length >= 3, `node, writer and API server at least: ${umasks.length}`);
-    assert.deepEqual(new Set(umasks), new Set(['0077']));
+    assert.ok(masked >= 3, `node, writer and API server at least: ${masked}`);
   },
 );
 

@@ -91,15 +91,20 @@ const runInSqlite = (db: Database.Database, one: Step): string => {
   }
 };
 
-/** Stockade refuses last_insert_rowid() if a failed INSERT may have left it with a lost row. */
+/** After a failure, Stockade refuses last_insert_rowid() if its row may have been undone. */
 const modelOf = (db: Database.Database) => {
-  let hasFailedInsert = false;
+  // Both since the last row was inserted.
+  let hasFailed = false;
+  let mayBeUndone = false;
   const run = (one: Step, actual: string | undefined): string => {
-    const mayBeRefused = hasFailedInsert && one.sql.includes('last_insert_rowid');
+    const mayBeRefused = hasFailed && mayBeUndone && one.sql.includes('last_insert_rowid');
     if (mayBeRefused && actual === 'SQLITE_AUTH') return actual;
     const result = runInSqlite(db, one);
+    const isOk = result.startsWith('ok');
     if (/^(?:INSERT|REPLACE)/.test(one.sql) && !result.startsWith('ok 0'))
-      hasFailedInsert = !result.startsWith('ok');
+      [hasFailed, mayBeUndone] = [!isOk, !isOk];
+    hasFailed ||= !isOk;
+    mayBeUndone ||= isOk && one.sql === 'ROLLBACK TO s';
     return result;
   };
   return (steps: readonly Step[], actual: readonly string[]): readonly string[] => {
